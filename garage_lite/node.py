@@ -166,6 +166,11 @@ class Node:
         return self.storage.blocks.store.files.space
 
     @property
+    def monitored_files(self) -> Files:
+        """The files for services that keep state on the node's disks; see `run_on_disk`."""
+        return MonitoredFiles(self.disks)
+
+    @property
     def disks(self) -> Disks:
         return self.storage.blocks.store.files.disks
 

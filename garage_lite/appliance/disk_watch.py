@@ -9,16 +9,19 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.block.survey import DirectorySurvey
+from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.causes import check_directory
 from garage_lite.core.disk.fs.files import can_sync_directory
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import STALL_SECONDS
+from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 from garage_lite.core.text.coded import coded
@@ -77,7 +80,15 @@ class DiskWatch:
                 f"{directory} is empty: its disk is not connected or not mounted."
                 " Connect it, then try again"
             )
-        can_sync_directory(directory)  # Unlike a lookup, this is not answered from the cache.
+        # Unlike a lookup, these are not answered from the cache. Not every disk is told of a sync.
+        can_sync_directory(directory)
+        with suppress(OSError):  # The start reports it.
+            self._files.uncache(f"{directory}/{SECRET_NAME}")
+            read_whole(self._files, f"{directory}/{SECRET_NAME}", KIB)
+
+    def await_metadata(self) -> None:
+        """Start the node again, after its disk has stopped responding during the start."""
+        self._awaited = (self.metadata_dir,)
 
     async def await_absent(self, data_dirs: Sequence[str]) -> None:
         """After a failed start, wait for those of the data directories that are absent."""

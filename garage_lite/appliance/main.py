@@ -47,6 +47,7 @@ from garage_lite.core.errors import (
     CannotListen,
     ConfigError,
     DataDirError,
+    DiskNotResponding,
     GarageLiteError,
     StorageFailed,
     Unavailable,
@@ -63,6 +64,7 @@ from garage_lite.server.main import (
     install_signal_handlers,
     serving,
     tune_interpreter,
+    widen_default_executor,
 )
 from garage_lite.server.read_only import restart_when_writable
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
@@ -118,6 +120,7 @@ def run_appliance(options: ApplianceOptions) -> int:
 
 async def _run(options: ApplianceOptions) -> int:
     stopping = install_signal_handlers()
+    widen_default_executor()
     with locked(options.directory):
         alerts = ApplianceAlerts(
             LocalFiles(), options.directory, SystemClock(), socket.gethostname()
@@ -292,6 +295,9 @@ class Appliance:
                 origin_check.set_public_url(config.console.public_url)
                 try:
                     await self._start(config)
+                except DiskNotResponding:
+                    self.disk_watch.await_metadata()
+                    raise
                 except DataDirError:
                     await self.disk_watch.await_absent([each.path for each in config.data_dir])
                     raise

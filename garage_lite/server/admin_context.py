@@ -33,7 +33,7 @@ ROUTER_VARIABLE: Final = "GARAGE_LITE_ROUTER"
 
 def admin_context(node: Node, mesh: Mesh) -> AdminContext:
     """Return the context of the admin operations, without the metrics of the listeners."""
-    config, files = node.config, node.platform.files
+    config, files = node.config, node.monitored_files
 
     def metadata_space() -> DiskSpace:
         directory = config.metadata_dir
@@ -71,7 +71,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
 async def _load_bucket_jobs(node: Node) -> BucketJobs:
     store, platform = (node.listing, node.objects, node.copies, node.uploads), node.platform
     services = JobServices(node.catalog, *store, platform.clock, platform.entropy)
-    files = JobFiles(platform.files, f"{node.config.metadata_dir}/bucket-jobs")
+    files = JobFiles(node.monitored_files, f"{node.config.metadata_dir}/bucket-jobs")
     return await BucketJobs(services, node.workers.runner, files).load()
 
 

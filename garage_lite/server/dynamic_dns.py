@@ -25,7 +25,7 @@ def add_dynamic_dns(
     node: Node, mesh: Mesh, admin: AdminContext
 ) -> AbstractAsyncContextManager[None]:
     """Return the context in which the service runs, if a name is set."""
-    files, directory = node.platform.files, f"{node.config.metadata_dir}/dynamic-dns"
+    files, directory = node.monitored_files, f"{node.config.metadata_dir}/dynamic-dns"
     routers = RouterFinder(node)
 
     async def router_address() -> str | None:
@@ -39,7 +39,11 @@ def add_dynamic_dns(
         runner, clock = node.workers.runner, node.platform.clock
         return await DynamicDns(runner, JobFiles(files, directory), clock, network).start()
 
-    service = Lazy(load, lambda: files.exists(directory) and bool(own_names(files, directory)))
+    service = Lazy(
+        load,
+        lambda: files.exists(directory) and bool(own_names(files, directory)),
+        saves_alone=True,
+    )
 
     def names() -> list[str]:
         settings = service.loaded and service.loaded.settings

@@ -16,6 +16,7 @@ import socket
 import sys
 from asyncio import selector_events, sslproto
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
@@ -88,6 +89,9 @@ TRIM_SECONDS: Final = 5.0
 COLLECT_SECONDS: Final = 60.0
 STOP_SECONDS_MAX: Final = 9.5
 """Maximum time from the stop signal to process exit."""
+DEFAULT_THREADS_MAX: Final = 20
+"""A thread starts only when all others are busy. About a dozen tasks, such as the writers of the
+loss record and of the audit log, each hold one while their disk hangs."""
 THREADED_CIPHER_CORES_MIN: Final = 4
 """With at least this many cores, one core can encrypt peer traffic while another serves
 requests."""
@@ -145,6 +149,13 @@ def tune_interpreter() -> None:
     cipher_in_threads(usable_cores() >= THREADED_CIPHER_CORES_MIN)
 
 
+def widen_default_executor() -> None:
+    """Leave threads for the console, mail and DNS lookups while a disk hangs."""
+    asyncio.get_running_loop().set_default_executor(
+        ThreadPoolExecutor(DEFAULT_THREADS_MAX, "asyncio")
+    )
+
+
 async def _serve(
     config: Config,
     single_node: bool,
@@ -152,6 +163,7 @@ async def _serve(
     on_ready: Callable[[], None],
 ) -> int:
     stopping = install_signal_handlers()
+    widen_default_executor()
     notifier = systemd_notifier()
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     require_metadata(files, config)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[None]:
     """Return the context that resumes an interrupted import, and interrupts it at the end."""
-    files, directory = node.platform.files, f"{node.config.metadata_dir}/imports"
+    files, directory = node.monitored_files, f"{node.config.metadata_dir}/imports"
 
     async def load() -> Imports:
         from garage_lite.services.transfer.importing.service import Imports
@@ -34,7 +34,7 @@ def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[
         store = node.storage, node.objects, node.uploads, access, node.keys
         return await Imports.load(ImportContext(*store, node.workers.runner, files, directory))
 
-    imports = Lazy(load, lambda: files.exists(directory))
+    imports = Lazy(load, lambda: files.exists(directory), saves_alone=True)
     admin.services.add(IMPORTS, imports)
     return imports.running(
         lambda service: service.stop(), lambda: files.exists(f"{directory}/{CREDENTIALS}.json")
@@ -43,7 +43,7 @@ def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[
 
 def lazy_mirrors(node: Node, mesh: Mesh, admin: AdminContext) -> Lazy[Mirrors]:
     platform, directory = node.platform, f"{node.config.metadata_dir}/mirrors"
-    files = platform.files
+    files = node.monitored_files
 
     def minute() -> int:
         return platform.minute_of_day(platform.clock.now_us())
@@ -72,4 +72,8 @@ def lazy_mirrors(node: Node, mesh: Mesh, admin: AdminContext) -> Lazy[Mirrors]:
         )
         return await Mirrors(services).start()
 
-    return Lazy(load, lambda: files.exists(directory) and bool(own_names(files, directory)))
+    return Lazy(
+        load,
+        lambda: files.exists(directory) and bool(own_names(files, directory)),
+        saves_alone=True,
+    )

@@ -106,6 +106,8 @@ class Disk:
         self._thread = ThreadPool(1, "disk-check")
         self._calls = ThreadPool(_CALL_THREADS, "disk-call")
         self._brief_call: Future[Any] | None = None
+        self._begun: set[object] = set()
+        self._given_up: set[object] = set()
         self._examining: asyncio.Future[None] | None = None
         self._probe_at_us, self._probe_pause_s = 0, 0.0
 
@@ -196,12 +198,33 @@ class Disk:
         text = "The disk of {path} is not responding."
         return DiskNotResponding(coded("disk.not_responding", text, path=self.path))
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Like `asyncio.to_thread`, but on this disk's own threads. See `call` and `wait`."""
+    def check_responding(self) -> None:
         if self.is_stalled:
             raise self.not_responding()
-        loop = asyncio.get_running_loop()
-        return await self.wait(loop.run_in_executor(self._calls, self.call, function, *arguments))
+
+    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Like `asyncio.to_thread`, but on this disk's own threads. See `call` and `wait`.
+
+        A function that was given up ends before another is accepted, so a caller's lock still
+        keeps its calls apart.
+        """
+        self._given_up &= self._begun
+        if self._given_up or self.is_stalled:
+            raise self.not_responding()
+        token = object()
+
+        def job() -> T:
+            self._begun.add(token)
+            try:
+                return self.call(function, *arguments)
+            finally:
+                self._begun.discard(token)
+
+        try:
+            return await self.wait(asyncio.get_running_loop().run_in_executor(self._calls, job))
+        except DiskNotResponding:
+            self._given_up.add(token)
+            raise
 
     def call(self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a blocking function as an operation of this disk.
@@ -222,8 +245,7 @@ class Disk:
         """
         try:
             while not job.done():
-                if self.is_stalled:
-                    raise self.not_responding()
+                self.check_responding()
                 await asyncio.wait([job], timeout=self.seconds_until_stalled)
             return job.result()
         finally:

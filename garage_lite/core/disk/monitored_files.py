@@ -5,12 +5,15 @@ It only observes. Calls outside the disks' directories are passed on unchanged.
 
 from __future__ import annotations
 
+import asyncio
+import errno
 from collections.abc import Callable, Sequence
 from threading import get_ident
 from typing import Any, TypeVar
 
 from garage_lite.core.disk.monitor import Disk, Disks
-from garage_lite.core.ports import Buffer, File, OpenMode, VolumeState
+from garage_lite.core.errors import DiskNotResponding
+from garage_lite.core.ports import Buffer, File, Files, OpenMode, VolumeState
 
 T = TypeVar("T")
 
@@ -114,6 +117,20 @@ class MonitoredFiles:
 
     def sync_file_system(self, path: str) -> None:
         self._files.sync_file_system(path)  # It can take minutes on a working disk.
+
+
+async def run_on_disk(files: Files, path: str, function: Callable[..., T], *arguments: Any) -> T:
+    """Call a function that blocks on `path`, with `Disk.run` if `files` monitor its disk.
+
+    A disk that is not responding raises OSError, like any other fault of the function's calls.
+    """
+    disk = files.disk_of(path) if isinstance(files, MonitoredFiles) else None
+    if disk is None:
+        return await asyncio.to_thread(function, *arguments)
+    try:
+        return await disk.run(function, *arguments)
+    except DiskNotResponding as error:
+        raise OSError(errno.EIO, "Its disk is not responding", path) from error
 
 
 class _MonitoredFile:

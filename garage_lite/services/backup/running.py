@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 
 from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskUnavailable, StorageFailed
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.node import Node
 from garage_lite.services.backup.cluster_source import ClusterSource
@@ -28,14 +29,18 @@ from garage_lite.services.backup.source import (
 )
 
 
+def metadata_disk(node: Node) -> Disk:
+    return next(disk for disk in node.disks if disk.role is DiskRole.METADATA)
+
+
 async def node_claimant(host: Host, node: Node) -> Claimant:
-    """Describe the node for `claim_repository`. Raises BackupFailed."""
+    """Describe the node for `claim_repository`. Raises BackupFailed, DiskNotResponding."""
     history = node.layout.history
     if not history.current.ready:
         raise BackupFailed(NO_LAYOUT)
     members = () if is_single_node(history, node.key) else history.nodes()
     store = node.metadata.position[0]
-    return await asyncio.to_thread(claimant_of, host, node.config, node.key, store, members)
+    return await metadata_disk(node).run(claimant_of, host, node.config, node.key, store, members)
 
 
 @contextlib.asynccontextmanager
@@ -53,7 +58,7 @@ async def node_source(
     )
     changes = node.losses.record, note, node.storage.keyring.mark_saved
     parts = NodeParts(host, node.config, node.key, hostname, console_directory, history, *changes)
-    async with threads(1) as (run, stack):
+    async with threads(1, metadata_disk(node)) as (run, stack):
         if claimant.members:
             yield ClusterSource(parts, claimant, run, node)
             return

@@ -5,7 +5,6 @@ Everything here raises GarageLiteError.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -39,7 +38,7 @@ from garage_lite.services.backup.repository.backend import (
 )
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
 from garage_lite.services.backup.repository.root import Root
-from garage_lite.services.backup.running import node_claimant
+from garage_lite.services.backup.running import metadata_disk, node_claimant
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
@@ -156,7 +155,9 @@ class Destination:
 
     async def _remember(self, seen: Seen) -> None:
         address = self._location.address
-        await asyncio.to_thread(remember_root, self._host, self._directory, address, seen)
+        await metadata_disk(self._node).run(
+            remember_root, self._host, self._directory, address, seen
+        )
 
     async def _ask_folder(self, question: Callable[[Disk], bool]) -> bool:
         assert self._location.on is not None

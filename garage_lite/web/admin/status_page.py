@@ -141,9 +141,8 @@ async def _stored_rows(context: AdminContext, language: str) -> dict[str, str]:
         rows["objects"] = f"{totals.objects} ({size_text(language, totals.total_bytes)})"
     if (limit := context.blocks.files.space.limit) is not None:
         rows["limit"] = size_text(language, limit)
-    rows["data_disks"] = _space_text(context.within_limit(context.data_space()), language)
-    metadata_space = context.within_limit(context.try_metadata_space())
-    rows["metadata_disk"] = _space_text(metadata_space, language)
+    for name, space in zip(("data_disks", "metadata_disk"), await context.spaces(), strict=True):
+        rows[name] = _space_text(context.within_limit(space), language)
     rows["resync_queue"] = str(context.workers.resync.length)
     return rows
 

@@ -35,6 +35,7 @@ from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
+    DiskNotResponding,
     DiskSlow,
     DiskUnavailable,
     StorageFailed,
@@ -222,7 +223,7 @@ class BlockCoordinator:
                 return await local(block, wait_if_slow=False)
         except DiskSlow:
             return await self._hedge(block, local, fetch, wait_if_slow)
-        except DiskUnavailable as error:
+        except (DiskUnavailable, DiskNotResponding) as error:  # The latter is about the index.
             with suppress(BlockMissing):  # It is not lost while this disk may have it.
                 return await fetch(block)
             raise error

@@ -124,8 +124,7 @@ class LoopReads:
         if threading.get_ident() != self._loop_thread:
             return function(*arguments)
         disk, done = self._disk, threading.Event()
-        if disk.is_stalled:
-            raise disk.not_responding()
+        disk.check_responding()
         results: list[T] = []
         errors: list[Exception] = []
 

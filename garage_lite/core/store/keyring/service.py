@@ -54,6 +54,7 @@ from garage_lite.core.wire.features import Feature
 
 log = logging.getLogger(__name__)
 
+_CHECK_SECONDS: Final = 2.0
 ENDPOINT: Final = "keyring/exchange"
 ROUND_SECONDS: Final = 60.0
 CALL_SECONDS: Final = 5.0
@@ -108,6 +109,7 @@ class Keyring:
         """The ids in each node's file, as of the last contact since this node started."""
         self._unrecorded: bytes | None = None
         """A key whose creation failed. The next attempt uses it, so failures add no more keys."""
+        self._check: asyncio.Task[None] | None = None
         self._file_lock = asyncio.Lock()
         self._create_lock = asyncio.Lock()
         self._search: asyncio.Task[None] | None = None
@@ -166,9 +168,17 @@ class Keyring:
         return key_records(self._settings.with_prefix(PREFIX))
 
     async def status(self) -> list[KeyStatus]:
-        """Check the key file, and return the state of each recorded key. No peer is asked."""
+        """Check the key file, and return the state of each recorded key. No peer is asked.
+
+        While the file's disk hangs, the result of the last check is used.
+        """
         if self.records() or self.problem:
-            await self._store(())
+            if is_new := self._check is None or self._check.done():
+                self._check = asyncio.create_task(self._store(()))
+            assert self._check is not None
+            seconds = _CHECK_SECONDS if is_new else _CHECK_SECONDS / 4
+            for done in (await asyncio.wait([self._check], timeout=seconds))[0]:
+                done.result()
         level = Feature.ENCRYPTION.level
         unheard = [
             node

@@ -9,10 +9,12 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.monitored_files import run_on_disk
 from garage_lite.core.ports import Files
 
 log = logging.getLogger(__name__)
@@ -29,16 +31,17 @@ class JobFiles:
         self._files = files
         self._directory = directory
         self._lock = asyncio.Lock()
+        self._run = partial(run_on_disk, files, directory)
 
     async def load(self) -> dict[str, Any]:
         """Return the documents by name. A file that is not JSON is logged, and is None here."""
         async with self._lock:
-            return await asyncio.to_thread(self._load)
+            return await self._run(self._load)
 
     async def read(self, name: str) -> Any:
         """Return one document, or None if there is none. Raises ValueError if it is not JSON."""
         async with self._lock:
-            return await asyncio.to_thread(self._read, name + _SUFFIX)
+            return await self._run(self._read, name + _SUFFIX)
 
     async def save(self, name: str, document: Any) -> None:
         """Replace a job's file. It is durable on return."""
@@ -55,7 +58,7 @@ class JobFiles:
     async def _change(self, change: Callable[[], None]) -> None:
         async def in_turn() -> None:
             async with self._lock:
-                await asyncio.to_thread(change)
+                await self._run(change)
 
         # A canceled caller must not release the lock while the thread still writes.
         await asyncio.shield(in_turn())

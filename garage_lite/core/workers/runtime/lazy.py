@@ -20,9 +20,16 @@ class Lazy(Generic[T_co]):
     and may block."""
 
     def __init__(
-        self, load: Callable[[], Awaitable[T_co]], has_state: Callable[[], bool] = bool
+        self,
+        load: Callable[[], Awaitable[T_co]],
+        has_state: Callable[[], bool] = bool,
+        *,
+        saves_alone: bool = False,
     ) -> None:
-        self._load, self._has_state = load, has_state
+        """`saves_alone` says that only the loaded service creates its state, so that a disk that
+        may hang is not asked again and again."""
+        self._load, self._has_state, self._saves_alone = load, has_state, saves_alone
+        self._is_unused = False
         self._lock = asyncio.Lock()
         self._is_stopped = False
         self.loaded: T_co | None = None
@@ -41,7 +48,12 @@ class Lazy(Generic[T_co]):
     async def existing(self) -> T_co | None:
         """Like `get`, but return None if the service has never been used."""
         is_used = self.loaded is not None or self.error is not None
-        return await self.get() if is_used or await asyncio.to_thread(self._has_state) else None
+        return await self.get() if is_used or await self._look_for_state() else None
+
+    async def _look_for_state(self) -> bool:
+        found = not self._is_unused and await asyncio.to_thread(self._has_state)
+        self._is_unused = self._saves_alone and not found
+        return found
 
     @contextlib.asynccontextmanager
     async def running(
@@ -50,7 +62,8 @@ class Lazy(Generic[T_co]):
         """Load the service now if it has work, by default if it has state, and `stop` it at the
         end. If it can't be loaded, the node runs without it."""
         try:
-            if await asyncio.to_thread(has_work or self._has_state):
+            has_state = await self._look_for_state()
+            if has_state if has_work is None else await asyncio.to_thread(has_work):
                 await self.get()
         except (GarageLiteError, OSError) as error:
             self.error = str(error)

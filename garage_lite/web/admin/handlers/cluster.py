@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -12,7 +11,7 @@ from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.web.admin.handlers.layout import role_json
 from garage_lite.web.admin.protocol.auth import TokenCheck
-from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import reads
 
@@ -105,6 +104,10 @@ def is_catching_up(context: AdminContext, node: NodeId) -> bool:
 
 async def is_out_of_space(context: AdminContext) -> bool:
     """Return whether this node refuses writes for lack of space."""
+    return await context.briefly(_is_out_of_space, False)
+
+
+async def _is_out_of_space(context: AdminContext) -> bool:
     try:
         return await context.blocks.files.space.refusal() is not None
     except NodeError:  # a disk that does not respond is reported as failed
@@ -131,17 +134,19 @@ async def get_status(context: AdminContext, fields: AdminFields) -> Any:
         "featureLevel": context.features.level,
         "nodes": [
             {name: value for name, value in node.items() if name not in left_out}
-            for node in nodes_json(context).values()
+            for node in (await nodes_json(context)).values()
         ],
     }
     return {name: value for name, value in status.items() if name not in left_out}
 
 
-def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
+async def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
     """Return the status of each known node."""
+    partitions = await partitions_json(context)
     current = context.layout.history.current
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     nodes = {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
+    nodes[context.facts.node] |= partitions
     for node, obstacle in context.workers.dead_nodes.obstacles().items():
         nodes[node]["layoutWaitsFor"] = obstacle.value
     return nodes
@@ -178,7 +183,6 @@ def _node_json(
             "resyncSecsLeft": context.workers.resync.seconds_left,
             "alarms": peer_alarms(context),
         }
-        shown |= partitions_json(context)
         empty = context.workers.drain.empty
     else:
         reported = {} if peer is None else peer_json(peer)
@@ -195,7 +199,7 @@ def _node_json(
 
 async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     """Return the status that this node sends to its peers, which read it in `peer_json`."""
-    partitions = _space_json(context, await asyncio.to_thread(_disk_spaces, context))
+    partitions = await partitions_json(context)
     return {
         "hostname": context.facts.hostname,
         "garageVersion": context.facts.version,
@@ -289,20 +293,10 @@ def storage_limit_json(context: AdminContext) -> dict[str, Any]:
     return {"storageLimit": {"limit": space.limit, "used": space.used_bytes, "counted": counted}}
 
 
-def partitions_json(context: AdminContext) -> dict[str, Any]:
+async def partitions_json(context: AdminContext) -> dict[str, Any]:
     """Return the space that this node can use. A disk that does not respond is omitted."""
-    return _space_json(context, _disk_spaces(context))
-
-
-def _disk_spaces(context: AdminContext) -> dict[str, DiskSpace | None]:
-    return {
-        "dataPartition": context.data_space(),
-        "metadataPartition": context.try_metadata_space(),
-    }
-
-
-def _space_json(context: AdminContext, disks: dict[str, DiskSpace | None]) -> dict[str, Any]:
-    spaces = {name: context.within_limit(disk) for name, disk in disks.items()}
+    disks = zip(("dataPartition", "metadataPartition"), await context.spaces(), strict=True)
+    spaces = {name: context.within_limit(disk) for name, disk in disks}
     return storage_limit_json(context) | {
         name: {"available": space.available, "total": space.total}
         for name, space in spaces.items()

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.cluster.sync.losses import reportable
-from garage_lite.core.disk.lsm.loop_reads import without_waiting
-from garage_lite.core.errors import NodeError
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
+from garage_lite.core.errors import DiskNotResponding, NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
     ConditionKind,
@@ -122,10 +122,16 @@ async def _stored_state(
     if not reads_metadata:
         losses = reportable(context.workers.losses.tracker.record.open)
         return [], losses, MissingBlocks(0, 0), True, False
-    keys, losses = await context.storage.keyring.status(), await context.workers.losses.refresh()
-    missing, is_checking = await _missing_blocks(context)
+    keys = await context.storage.keyring.status()
+    await context.briefly(_refresh_losses, None)
+    losses = reportable(context.workers.losses.tracker.record.open)
+    missing, is_checking = await context.briefly(_missing_blocks, (MissingBlocks(0, 0), True))
     is_full = not context.blocks.files.space.is_at_limit and await is_out_of_space(context)
     return keys, losses, missing, is_checking, is_full
+
+
+async def _refresh_losses(context: AdminContext) -> None:
+    await context.workers.losses.refresh()
 
 
 async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
@@ -133,8 +139,9 @@ async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
     # Read this first: a check that finishes later may queue blocks that the count does not see.
     is_checking = context.workers.is_checking()
     try:
-        with without_waiting():
-            missing = await missing_blocks(context.workers.resync)
+        missing = await retries_slow_reads(missing_blocks)(context.workers.resync)
+    except DiskNotResponding:  # It says nothing about blocks, so the last result stands.
+        raise
     except NodeError as error:
         log.debug("missing blocks cannot be counted: %s", error.message)
         missing, is_checking = MissingBlocks(context.workers.resync.persistent_errors, 0), True

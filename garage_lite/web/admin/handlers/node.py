@@ -62,7 +62,7 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
         shown["addr"] = facts.rpc_address
     if role is not None:
         shown["role"] = role_json(role)
-    return shown | partitions_json(context)
+    return shown | await partitions_json(context)
 
 
 @changes("SetNodeStorageLimit", "node", password=False, refresh=False)

@@ -42,7 +42,8 @@ class _FreeSpace(NamedTuple):
 @reads("GetClusterStatistics", refresh=False)
 async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     totals = await stored_totals(context)
-    current, nodes = context.layout.history.current, nodes_json(context)
+    nodes = await nodes_json(context)
+    current = context.layout.history.current
     data = _free_space(current, current.data, nodes, _DATA)
     metadata = _free_space(current, current.metadata, nodes, _METADATA)
     shown: dict[str, Any] = {

@@ -2,6 +2,7 @@
 
 operation    the declaration of an operation
 context      the node's services, as the operations see them
+last_results the last measurements, for status reports while a disk is slow
 fields       parsing of JSON request fields, and timestamps
 errors       error codes and HTTP statuses
 auth         bearer token authorization

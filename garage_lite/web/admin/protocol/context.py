@@ -4,8 +4,10 @@ node.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from garage_lite.core.cluster.block.local import BlockStore
@@ -33,6 +35,7 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.protocol.last_results import LastResults
 from garage_lite.web.admin.protocol.operation import AdminOperation
 
 if TYPE_CHECKING:
@@ -195,7 +198,7 @@ class AdminContext:
     features: FeatureGate
     metadata: MetadataStore
     metadata_space: Callable[[], DiskSpace]
-    """Returns the space on the metadata file system. The call is fast."""
+    """Returns the space on the metadata file system. It may block."""
     workers: Workers
     """The background workers, with their queues and variables."""
     bucket_jobs: Lazy[BucketJobs]
@@ -219,6 +222,7 @@ class AdminContext:
     """None if the node does not run as a process, as are `backups` and `mirrors`."""
     backups: Backups | None = None
     mirrors: Lazy[MirrorStates] | None = None
+    last_results: LastResults = field(default_factory=LastResults)
 
     @property
     def settings(self) -> SharedSettings:
@@ -284,7 +288,23 @@ class AdminContext:
     def disks(self) -> Disks:
         return self.workers.store.files.disks
 
-    def data_space(self) -> DiskSpace | None:
+    async def briefly(
+        self, measure: Callable[[AdminContext], Coroutine[Any, Any, T]], default: T
+    ) -> T:
+        """Return `measure(self)`, or its last result if that would mean waiting for a slow disk."""
+        return await self.last_results.get(
+            self.disks, measure.__name__, partial(measure, self), default
+        )
+
+    async def spaces(self) -> tuple[DiskSpace | None, DiskSpace | None]:
+        """Return the space for data and that for metadata, each None if it is unknown."""
+        unknown: tuple[DiskSpace | None, DiskSpace | None] = None, None
+        return await self.briefly(AdminContext._measure_spaces, unknown)
+
+    async def _measure_spaces(self) -> tuple[DiskSpace | None, DiskSpace | None]:
+        return await asyncio.to_thread(lambda: (self._data_space(), self._try_metadata_space()))
+
+    def _data_space(self) -> DiskSpace | None:
         """Return the space on the disks of all data directories, counting each disk once. Return
         None if a disk does not respond."""
         try:
@@ -304,7 +324,7 @@ class AdminContext:
             return disk
         return DiskSpace(min(disk.available, left), min(disk.total, limit))
 
-    def try_metadata_space(self) -> DiskSpace | None:
+    def _try_metadata_space(self) -> DiskSpace | None:
         """Return the space on the metadata disk, or None if it does not respond."""
         try:
             return self.metadata_space()

@@ -24,6 +24,7 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.password_hash import PasswordHasher
+from garage_lite.core.tasks import TaskSet
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
 from garage_lite.web.console.auth.sessions import TOKEN_BYTES, LoginSession, Sessions
 from garage_lite.web.console.auth.setup_code import new_code, normalize_code
@@ -36,6 +37,9 @@ CODE_NAME: Final = "setup-code"
 RESET_NAME: Final = "reset-admin"
 PASSWORD_PASSES: Final = 4
 _FILE_BYTES_MAX: Final = 64 * KIB
+SESSION_WRITE_SECONDS: Final = 2.0
+"""How long a login waits for its session to be durable."""
+_SESSION_WRITES_MAX: Final = 64
 
 
 class NodeAccount:
@@ -53,6 +57,7 @@ class NodeAccount:
         self.directory = directory
         self._files, self._clock, self._entropy, self._hashing = files, clock, entropy, hashing
         self._writing = asyncio.Lock()
+        self._session_writes = TaskSet()
         self._password: str | None = None
         self.second_factor: SecondFactor | None = None
         self._sessions = Sessions(self._load_named())
@@ -125,6 +130,8 @@ class NodeAccount:
     async def apply_reset(self) -> None:
         """Delete the password, its second factor and its sessions if `garage-lite reset-admin` was
         run. Raises OSError."""
+        if not await asyncio.to_thread(self._files.exists, f"{self.directory}/{RESET_NAME}"):
+            return  # A write that hangs may hold the lock.
         async with self._writing:
             code = await asyncio.to_thread(self._read, RESET_NAME)
             if code is None:
@@ -205,8 +212,8 @@ class NodeAccount:
     async def log_in(self, address: str, agent: str, account: str = "", stamp: int = 0) -> str:
         """Create a session and return its cookie value. Raises OSError.
 
-        The session is durable on return, unless the disk is full. The owner must be able to log in
-        in order to free it.
+        The session is durable on return, unless the disk is full or slow. The owner must be able
+        to log in in order to free it, or to learn that it hangs.
         """
         token = self._entropy.token(TOKEN_BYTES)
         self._sessions.begin(token, self._now_s(), address, agent, account, stamp)
@@ -220,6 +227,12 @@ class NodeAccount:
         await self._store_new_session()
 
     async def _store_new_session(self) -> None:
+        if len(self._session_writes) < _SESSION_WRITES_MAX:  # else a waiting one will store it
+            write = self._session_writes.spawn(self._store_unless_full())
+            for done in (await asyncio.wait([write], timeout=SESSION_WRITE_SECONDS))[0]:
+                done.result()
+
+    async def _store_unless_full(self) -> None:
         try:
             await self._store()
         except OSError as error:
@@ -250,7 +263,9 @@ class NodeAccount:
 
     async def _save(self) -> None:
         named = self._sessions.as_json(named=True)
-        if named or self._files.exists(f"{self.directory}/{SESSIONS_NAME}"):
+        path = f"{self.directory}/{SESSIONS_NAME}"
+        had_named = await asyncio.to_thread(self._files.exists, path)
+        if named or had_named:
             await asyncio.to_thread(self._write, SESSIONS_NAME, json.dumps(named))
         kept: dict[str, object] = {"password": self._password, "sessions": self._sessions.as_json()}
         if self.second_factor is not None:

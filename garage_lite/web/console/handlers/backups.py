@@ -26,6 +26,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.disk.fs.mounts import disk_holding, shares_disk
+from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
     INTERVAL_SECONDS_MAX,
@@ -46,6 +47,7 @@ log = logging.getLogger(__name__)
 IMPORT_POLL_SECONDS: Final = 2
 ENCRYPTED_SUFFIX: Final = "-encrypted"
 """Ends the folder on a disk, so that the disk can still hold an earlier, unencrypted backup."""
+_LOOK_SECONDS: Final = 2.0
 
 
 def _backups(ctx: RequestContext) -> Backups:
@@ -89,22 +91,37 @@ async def _holds_data(ctx: RequestContext, volume: Volume) -> bool:
     ) or any(path.startswith(f"{at}/") for at in volume.mounted_at for path in directories)
 
 
+async def _look_at(ctx: RequestContext, folder: str, earlier: str) -> tuple[bool, bool]:
+    """Return whether a scheduled folder shares a disk with the node, and whether the folder
+    `earlier` exists beside it. Both are false while its disk is slow."""
+    files, directories = ctx.console.files, _backups(ctx).directories
+
+    def look() -> tuple[bool, bool]:
+        shares = files.exists(folder) and any(shares_disk(files, folder, d) for d in directories)
+        return shares, earlier != folder and files.exists(earlier)
+
+    disk = next((each for each in ctx.node.admin.disks if each.path == folder), None)
+    with contextlib.suppress(TimeoutError, DiskNotResponding):
+        async with asyncio.timeout(_LOOK_SECONDS):
+            return await (asyncio.to_thread(look) if disk is None else disk.run(look))
+    return False, False
+
+
 async def places(ctx: RequestContext) -> web.StreamResponse:
     names: dict[str, str] = {}
     if _attached(ctx):
         with contextlib.suppress(Refused):  # The disks are then shown without their names.
             volumes = await ctx.console.require_privileged().volumes()
             names = {each.id: each.model or each.label for each in volumes}
-    exists, found = ctx.console.files.exists, {}
+    found = {}
     for folder in _folders(ctx):
         volume, earlier = attached_volume(folder), folder.removesuffix(ENCRYPTED_SUFFIX)
-        has_earlier = volume and earlier != folder and await asyncio.to_thread(exists, earlier)
-        is_there = await asyncio.to_thread(exists, folder)
+        is_shared, has_earlier = await _look_at(ctx, folder, earlier)
         found[folder] = {
             "isDisk": bool(volume),
             "diskName": names.get(volume),
-            "sharesDisk": is_there and await _shares_disk(ctx, folder),
-            "plainCopy": _on_disk(earlier) if has_earlier else None,
+            "sharesDisk": is_shared,
+            "plainCopy": _on_disk(earlier) if volume and has_earlier else None,
         }
     return as_json(found)
 
