@@ -77,6 +77,8 @@ class _Destination:
 
     async def find_root(self) -> roots.Found | None:
         self.copies = await self.read_copies()
+        if self.folder is not None:
+            self.folder.check_roots_readable()
         if all(data is None for data in self.copies.values()):
             return None
         return await self.run(roots.newest_root, self.copies, self.location, self._unwrap)

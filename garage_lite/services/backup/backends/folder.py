@@ -23,7 +23,11 @@ from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, OpenMode
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
-from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.backend import (
+    BackupDamaged,
+    BackupFailed,
+    DestinationFull,
+)
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 
@@ -62,6 +66,7 @@ class FolderBackend:
         self._disk = None if on is None else on.disk
         self._files = host.files if on is None else on.files
         self._has_root = False
+        self._root_failures = {ROOT: "", ROOT_COPY: ""}
         self._durable: set[str] = set()
         """The subdirectories that are known to survive a power cut."""
 
@@ -103,7 +108,7 @@ class FolderBackend:
         return await self._call(self._read, name, offset, length)
 
     def _read(self, name: str, offset: int, length: int) -> bytes | None:
-        data: bytes | None
+        failure = ""
         try:
             with contextlib.closing(self._files.open(self._path(name), OpenMode.READ)) as file:
                 data = file.read_at(offset, max(0, min(length, file.size() - offset)))
@@ -114,10 +119,19 @@ class FolderBackend:
             if error.errno not in _UNREADABLE:
                 raise
             self._check_present()
-            data = b""
+            data, failure = b"", error.strerror or str(error)
         if name in (ROOT, ROOT_COPY):
+            self._root_failures[name] = failure
             self._has_root = True
         return data
+
+    def check_roots_readable(self) -> None:
+        """Raise BackupDamaged if the disk has failed the last read of both copies of the root."""
+        if all(self._root_failures.values()):
+            raise BackupDamaged(
+                f"The disk of {self.address} can't be read: {self._root_failures[ROOT]}. Check its"
+                " cable and its power supply, and mount it again. The backup may still be intact."
+            )
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
         await self._call(self._write, name, buffers)
