@@ -85,6 +85,7 @@ class Workers:
             blocks.costs.estimate,
             partial(use_of, store, layout),
         )
+        self.resync.is_nowhere = blocks.fetcher.is_nowhere
         self.resync.start_bulk_fetch = partial(self._start_bulk_fetch, blocks, sync)
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub, sync.store)
         self._presence: PresenceCheck | None = None

@@ -80,6 +80,7 @@ class Healer:
         before, is_searched = self._healed, True
         try:
             if blocks := await self._missing():
+                await self._store.files.check_room(0)
                 async with open_repository(self._host, location) as repository:
                     # Only so many are listed at a time.
                     while await self._copy(repository, blocks):

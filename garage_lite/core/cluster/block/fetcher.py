@@ -29,7 +29,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import TransferCost
 from garage_lite.core.block.replica_choice import LatencyEstimates, Maglev
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.cluster.block.service import CHECK, GET, SIZES, STORED_BYTES_MAX
+from garage_lite.core.cluster.block.service import CHECK, GET, HAS, SIZES, STORED_BYTES_MAX
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
@@ -114,6 +114,22 @@ class BlockFetcher:
         """Fetch a block at background priority and return it verified, in stored form. Raises the
         same errors as `get`."""
         return (await self._race(block, background=True))[0]
+
+    async def is_nowhere(self, block: BlockHash, may_ask: bool) -> bool:
+        """Return whether no peer has a block, without fetching it. False if that is unknown."""
+        for node in self.others(block):
+            if not may_ask:
+                return False
+            try:
+                reply = await self._cluster.call(
+                    node, HAS, [block], timeout=CHECK_SECONDS, priority=BACKGROUND
+                )
+            except NodeError as error:
+                log.debug("block %s: node %s: %s", block.hex(), node.hex()[:16], error.message)
+                return False
+            if reply.payload != [False]:
+                return False
+        return True
 
     async def close(self) -> None:
         await self._cleanup_tasks.cancel()

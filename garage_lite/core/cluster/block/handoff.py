@@ -4,6 +4,9 @@ A node that has lost a partition keeps its blocks until the new owners have them
 each owner's status, sends the block to those that reference it but lack the file, and returns the
 statuses. `decide_handoff` in core/block/resync.py then decides what happens to the local file.
 
+An owner that can't store a block is sent one more after a pause, which doubles with each refusal.
+Once it has room, it fetches what it lacks by itself.
+
 The same statuses tell a node that is short of space whether it may delete a block early.
 """
 
@@ -17,7 +20,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import Location
-from garage_lite.core.block.resync import BlockStatus, is_unreferenced
+from garage_lite.core.block.resync import BlockStatus, backoff_us, is_unreferenced
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore, window_for
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.sender import BlockSender
@@ -27,7 +30,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.wire.mux import WINDOW_BYTES
+from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, NORMAL
 
 log = logging.getLogger(__name__)
@@ -37,6 +40,7 @@ SURVEY_SECONDS: Final = 5.0
 WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
 """The share of an owner's stream buffer space that handoffs may use. The rest is for client
 blocks."""
+_CANNOT_STORE: Final = ("DiskFull", "DiskUnavailable", "DiskNotResponding", "StorageFailed")
 _KNOWN: Final = frozenset(BlockStatus)
 
 
@@ -46,6 +50,11 @@ class OwnerStatuses(NamedTuple):
     statuses: list[BlockStatus]
     write_quorum: int
     read_quorum: int
+
+
+class _Refusals(NamedTuple):
+    times: int
+    until_us: int
 
 
 class BlockHandoff:
@@ -63,6 +72,7 @@ class BlockHandoff:
         )
         self._unread: dict[Location, asyncio.Event] = {}
         """The records of the offers in progress. Each is read after those before it on the disk."""
+        self._refusals: dict[NodeId, _Refusals] = {}
         self.sent = Counter("to")
 
     async def offer(self, block: BlockHash) -> OwnerStatuses:
@@ -100,6 +110,8 @@ class BlockHandoff:
                     await earlier.wait()
                 size = self._store.files.stored_size(block) or 0
                 async with self._windows[node].hold(window_for(size)):
+                    if not self._take_turn(node):
+                        continue
                     stored = await self._store.files.get_stored(block)
                     was_read.set()
                     statuses[node] = await self._push(node, block, stored)
@@ -153,11 +165,25 @@ class BlockHandoff:
                 return [BlockStatus(status) for status in statuses]
         return unknown
 
+    def _take_turn(self, node: NodeId) -> bool:
+        """Return whether to send a block to a node. After a pause, only one caller may."""
+        last, now_us = self._refusals.get(node), self._store.clock.monotonic_us()
+        if last is None:
+            return True
+        if now_us < last.until_us:
+            return False
+        self._refusals[node] = _Refusals(last.times + 1, now_us + backoff_us(last.times + 1))
+        return True
+
     async def _push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> BlockStatus:
         try:
             await self._sender.push(node, block, stored)
         except NodeError as error:
             log.warning("block %s was not accepted by its owner: %s", block.hex(), error.message)
+            if isinstance(error, PeerFailed) and error.code in _CANNOT_STORE:
+                until_us = self._store.clock.monotonic_us() + backoff_us(1)
+                self._refusals.setdefault(node, _Refusals(1, until_us))
             return BlockStatus.NEEDED
+        self._refusals.pop(node, None)
         self.sent.add((node.hex()[:16],))
         return BlockStatus.HELD

@@ -152,12 +152,16 @@ class StorageSpace:
             return None  # It is not space that is lacking. The disk's state says what is.
         return None
 
-    def limit_error(self) -> DiskFull:
-        """Record that the limit refused a write, and return the error for the client."""
-        return self.disk_error(
+    @property
+    def limit_reached(self) -> str:
+        return (
             f"storage limit reached: node {self._name} may store at most {_size(self.limit or 0)}"
             " (see `garage-lite node limit`)"
         )
+
+    def limit_error(self) -> DiskFull:
+        """Record that the limit refused a write, and return the error for the client."""
+        return self.disk_error(self.limit_reached)
 
     def disk_error(self, cause: str) -> DiskFull:
         """Record that a write found no space, and return the error for the client."""

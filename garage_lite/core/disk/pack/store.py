@@ -270,15 +270,12 @@ class PackedBlocks:
 
     async def check_room(self, size: int = BLOCK_BYTES) -> None:
         """Raise DiskFull or DiskUnavailable unless blocks of `size` bytes can be stored now, so
-        that none is fetched in vain."""
+        that none is fetched in vain. This does not count as a refused write."""
         if not self.space.fits(size + 2 * PAGE_BYTES):
-            raise self.space.limit_error()
-        try:
-            if not self.space.metadata_has_room(size):
-                raise DiskFull(NO_ROOM_FOR_METADATA)
-            await self.context.choice.check_room(size + PAGE_BYTES)
-        except DiskFull as error:
-            raise self.space.disk_error(error.message) from error
+            raise DiskFull(self.space.limit_reached)
+        if not self.space.metadata_has_room(size):
+            raise DiskFull(NO_ROOM_FOR_METADATA)
+        await self.context.choice.check_room(size + PAGE_BYTES)
 
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every copy of this block, except files in read-only directories.

@@ -27,7 +27,7 @@ from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.service import STALL_BACKGROUND_SECONDS
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.throttle import Throttle
-from garage_lite.core.errors import BlockCorrupt, NodeError, Unavailable
+from garage_lite.core.errors import BlockCorrupt, DiskFull, DiskUnavailable, NodeError, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import extend_deadline
@@ -88,8 +88,7 @@ class BulkFetch:
         )
 
     async def _run(self, missing: BlockHash) -> None:
-        await self._store.files.check_room()
-        if not await self._is_worthwhile(missing):
+        if not (await self._queue.gate.check() and await self._is_worthwhile(missing)):
             return
         # Without all references, most blocks of a pack would be skipped.
         while self._awaits_references():  # noqa: ASYNC110 - no event tells of this
@@ -138,6 +137,8 @@ class BulkFetch:
 
     async def _fetch_from_each(self, peers: Iterator[NodeId]) -> None:
         for peer in peers:
+            if self._queue.gate.reason is not None:
+                return
             try:
                 await self._fetch_from(peer)
             except NodeError as error:  # Older releases do not have the endpoints.
@@ -193,6 +194,7 @@ class BulkFetch:
         """Fetch and store one batch, and then rest in proportion to the time that the disk took."""
         clock = self._store.clock
         async with self._memory.hold(size):
+            await self._store.files.check_room(size)
             begun_us = clock.monotonic_us()
             await self._throttle.spend(size)
             received = await self._read(peer, blocks)
@@ -200,7 +202,12 @@ class BulkFetch:
             if received:
                 if math.isfinite(round_trip := self._cluster.round_trip(peer)):
                     window.record(size, arrived_us - begun_us, int(round_trip * 1_000_000))
-                await self._keep(received)
+                try:
+                    await self._keep(received)
+                except (DiskFull, DiskUnavailable) as error:
+                    self._queue.gate.note_not_stored(0, error)
+                    raise
+                self._queue.gate.note_stored()
                 self._fetched += len(received)
                 per_second = self._fetched * 1_000_000 / max(self._elapsed_us(), 1)
                 self._queue.count_bulk_fetch(len(received), per_second)

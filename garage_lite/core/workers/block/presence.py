@@ -192,6 +192,8 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
         if is_missing(store, block):
             missing.add(block)
         await asyncio.sleep(0)
+    if failed:
+        await queue.gate.check()  # It is not the peers' fault if this node can't store a block.
     refused = {block for block in missing.intersection(failed) if _is_given_up(queue, block)}
     estimate = -(-total * len(refused) // len(failed)) if failed else 0
     return MissingBlocks(estimate, min(len(missing - refused), SAMPLE_BLOCKS))
@@ -200,7 +202,8 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
 def _is_given_up(queue: ResyncQueue, block: BlockHash) -> bool:
     """Return whether the peers lack a block, or keep failing. One lost connection means neither."""
     entry = queue.store.entry(block)
-    return block in queue.not_found or (entry is not None and entry.errors >= ATTEMPTS_MIN)
+    keeps_failing = entry is not None and entry.errors >= ATTEMPTS_MIN
+    return block in queue.not_found or (keeps_failing and queue.gate.reason is None)
 
 
 def _failed_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:

@@ -4,6 +4,9 @@ those that now belong to other nodes.
 `core/block/resync.py` decides what to do with a block. This module gathers the facts under the
 block's lock, changes the files, and replaces the queue entry. A guard on that write checks that the
 block was not queued again in the meantime and that it is still settled.
+
+While the node can't store blocks (`fetch_gate.py`), the entries of missing blocks stay due, and are
+neither failed nor rewritten. The queue passes over each of them once, to reach the other entries.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
@@ -38,11 +42,20 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.block.resync_counts import SLICES, slice_range
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.errors import BlockMissing, NodeError, StorageFailed, Unavailable
+from garage_lite.core.errors import (
+    BlockMissing,
+    DiskFull,
+    DiskNotResponding,
+    DiskUnavailable,
+    NodeError,
+    StorageFailed,
+    Unavailable,
+)
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_of, local_row
 from garage_lite.core.tasks import map_bounded, wait_for_event
+from garage_lite.core.workers.block.fetch_gate import FetchGate
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 from garage_lite.core.workers.runtime.variables import (
     RESYNC_TRANQUILITY,
@@ -71,11 +84,14 @@ BULK_RETRY_SHARE: Final = 20
 POLL_SECONDS: Final = 5.0
 RESCAN_US: Final = 60_000_000
 """Interval at which the queue is scanned again from its beginning."""
+PAUSED_RESCAN_US_PER_BLOCK: Final = 100_000
+"""While fetches are paused, that interval grows by this much for each entry."""
 MEASURE_US_MIN: Final = 60_000_000
 MEASURE_SHARE: Final = 500
 """Counting the queue may take 1/MEASURE_SHARE of the time."""
 LISTED_MAX: Final = 10_000
 """Maximum number of failed blocks to list. A lost disk can leave millions."""
+_DISK_DOWN: Final = (DiskUnavailable, DiskNotResponding)
 _QUEUE_START: Final = local_row(Table.RESYNC_DUE, b"")
 _ENTRIES_START: Final = local_row(Table.RESYNC, b"")
 _ENTRIES_END: Final = after_prefix(_ENTRIES_START)
@@ -85,6 +101,11 @@ class _Due(NamedTuple):
     block: BlockHash
     due_us: int
     cost: TransferCost
+    may_fetch: bool
+
+
+class _FetchPaused(Exception):
+    """The block is not fetched now, because it could not be stored."""
 
 
 class ResyncEntryChanged(Exception):
@@ -111,6 +132,12 @@ class ResyncQueue:
         """Up to LISTED_MAX needed blocks that no node had. `lost_blocks.py` removes them."""
         self.start_bulk_fetch: Callable[[BlockHash], None] | None = None
         """Starts a bulk fetch, given a missing block. The queue waits for `end_bulk_fetch`."""
+        self.gate = FetchGate(store.files, store.clock)
+        self.is_nowhere: Callable[[BlockHash, bool], Awaitable[bool]] | None = None
+        """`BlockFetcher.is_nowhere`, with which a loss is noticed while fetches are paused."""
+        self._passed_to = _QUEUE_START
+        """The entries before this key have been seen while fetches were paused."""
+        self._pass_again_us = 0
         self._is_bulk_running = False
         self._bulk_retry_us = self._retry_us = 0
         self._is_retry_wanted = False
@@ -187,7 +214,7 @@ class ResyncQueue:
         begun, failed = clock.monotonic_us(), self.failed
         try:
             async for _ in map_bounded(
-                self._resync_block, [(one.block, one.due_us) for one in taken]
+                self._resync_block, [(one.block, one.due_us, one.may_fetch) for one in taken]
             ):
                 self._done += 1
         finally:
@@ -257,17 +284,37 @@ class ResyncQueue:
             if self._is_bulk_running:
                 return []
             if not self._ahead:
-                found = await self._next_due()
-                if not found:
-                    return []
-                costs = await self._estimate(list(found))
-                self._ahead.extend(map(_Due, found, found.values(), costs))
-                if self._begin_bulk_fetch():
+                if self.gate.reason is not None and not await self.gate.check():
+                    self._ahead.extend(await self._due_while_paused())
+                elif found := await self._next_due():
+                    costs = await self._estimate(list(found))
+                    self._ahead.extend(map(_Due, found, found.values(), costs, repeat(True)))
+                    if self._begin_bulk_fetch():
+                        return []
+                if not self._ahead:
                     return []
         count = self._batch_sizer.batch_size((one.cost for one in self._ahead), len(self._busy))
         taken = [self._ahead.popleft() for _ in range(count)]
         self._busy.update(one.block for one in taken)
         return taken
+
+    async def _due_while_paused(self) -> list[_Due]:
+        """Return the next due blocks that have not been seen since fetches were first paused.
+
+        No peer is asked for the size of a block that this node never had.
+        """
+        store, clock = self.store, self.store.clock
+        is_clock_back = self._passed_to > due_key(clock.now_us() + 1, BlockHash(b""))
+        if is_clock_back or clock.monotonic_us() >= self._pass_again_us:
+            self._passed_to = _QUEUE_START
+            wait_us = RESCAN_US + PAUSED_RESCAN_US_PER_BLOCK * self.length
+            self._pass_again_us = clock.monotonic_us() + wait_us
+        found, self._passed_to = await self._scan(self._passed_to)
+        self._passed_to += b"\0" * bool(found)
+        self._scan_from = _QUEUE_START
+        here = [one for one in found if not store.owns(one) or store.files.index.location(one)]
+        costs = dict(zip(here, await self._estimate(here), strict=True)) if here else {}
+        return [_Due(one, due, costs.get(one, TransferCost()), False) for one, due in found.items()]
 
     async def _next_due(self) -> dict[BlockHash, int]:
         """Return due blocks that no worker has taken, with their due times.
@@ -279,29 +326,36 @@ class ResyncQueue:
         clock = self.store.clock
         if clock.monotonic_us() >= self._rescan_us:
             self._scan_from = _QUEUE_START
-        found = await self._scan(clock.now_us())
+        found = await self._scan_on()
         if not found and self._scan_from != _QUEUE_START:
             self._scan_from = _QUEUE_START
-            found = await self._scan(clock.now_us())
+            found = await self._scan_on()
         return found
 
-    async def _scan(self, now_us: int) -> dict[BlockHash, int]:
-        if self._scan_from == _QUEUE_START:
+    async def _scan_on(self) -> dict[BlockHash, int]:
+        start = self._scan_from
+        if start == _QUEUE_START:
             self._rescan_us = self.store.clock.monotonic_us() + RESCAN_US
-        end = due_key(now_us + 1, BlockHash(b""))
+        found, self._scan_from = await self._scan(start)
+        return found
+
+    async def _scan(self, start: bytes) -> tuple[dict[BlockHash, int], bytes]:
+        """Return due blocks from `start` on, and the key of the last one, or else `start`."""
+        end = due_key(self.store.clock.now_us() + 1, BlockHash(b""))
         found: dict[BlockHash, int] = {}
-        for keys, _ in self.store.tables.latest().scan(self._scan_from, end):
+        last = start
+        for keys, _ in self.store.tables.latest().scan(start, end):
             for key in keys:
                 due_us, block = due_of(key)
                 if block not in self._busy:
-                    self._scan_from = key
+                    last = key
                     found.setdefault(block, due_us)
                     if len(found) == AHEAD_BLOCKS:
-                        return found
+                        return found, last
             await asyncio.sleep(0)
-        return found
+        return found, last
 
-    async def _resync_block(self, block: BlockHash, due_us: int) -> None:
+    async def _resync_block(self, block: BlockHash, due_us: int, may_fetch: bool) -> None:
         """Resync one due block, from gathering its facts to replacing its entry."""
         store = self.store
         try:
@@ -318,7 +372,7 @@ class ResyncQueue:
                 await self._hand_off(block, due_us, entry)
                 return
             try:
-                stored = await self._read_or_fetch(block)
+                stored = await self._read_or_fetch(block, may_fetch)
             except (BlockMissing, Unavailable) as error:
                 if await self._skip_if_unused(block, due_us, entry):
                     return
@@ -326,9 +380,13 @@ class ResyncQueue:
                     await self._note_not_found(block)
                 raise
             async with store.locks.hold(block):
-                await store.files.put_stored(block, stored, verify=False)
+                await self._keep(block, stored)
                 await self._replace(block, due_us, entry, None)
+        except _FetchPaused:
+            return
         except NodeError as error:
+            if isinstance(error, _DISK_DOWN) and not await self.gate.check():
+                return
             log.warning("block %s: %s", block.hex(), error.message)
             self.failed += 1
             await self._record_failure(block, due_us)
@@ -364,16 +422,40 @@ class ResyncQueue:
             await self._write(rows, guard)
         return True
 
-    async def _read_or_fetch(self, block: BlockHash) -> StoredBlock:
+    async def _read_or_fetch(self, block: BlockHash, may_fetch: bool) -> StoredBlock:
         """Return the block from the local disk if it is readable again, or else from a peer."""
         try:
             return await self.store.files.get_stored(block)
-        except StorageFailed:
-            await self.store.files.check_room()
+        except StorageFailed as error:
+            disk_fault = error.message if isinstance(error, DiskUnavailable) else None
+        try:
+            if not (may_fetch and await self.gate.check()):
+                await self._check_not_lost(block)
+                raise _FetchPaused
             stored = await self._fetch(block)
+        except BlockMissing as error:
+            if disk_fault is not None:  # it may be on that disk
+                raise DiskUnavailable(disk_fault) from error
+            raise
         self.received += 1
         self.is_fetching = True
         return stored
+
+    async def _check_not_lost(self, block: BlockHash) -> None:
+        """Raise BlockMissing if no node has a block, without downloading it."""
+        store = self.store
+        was_here = store.is_marked_lost(block) or store.files.index.location(block) is not None
+        if self.is_nowhere is not None and await self.is_nowhere(block, was_here):
+            raise BlockMissing(f"no node has block {block.hex()}")
+
+    async def _keep(self, block: BlockHash, stored: StoredBlock) -> None:
+        affinity = self.store.affinity_of(block)
+        try:
+            await self.store.files.put_stored(block, stored, verify=False, affinity=affinity)
+        except (DiskFull, *_DISK_DOWN) as error:
+            self.gate.note_not_stored(stored.size, error)
+            raise _FetchPaused from None
+        self.gate.note_stored()
 
     async def _hand_off(self, block: BlockHash, due_us: int, entry: ResyncEntry) -> None:
         """Ensure that the block's owners have it, then release the local copy."""
@@ -525,11 +607,14 @@ class ResyncWorker:
     def progress(self) -> WorkerProgress:
         if self._number > self._variables[RESYNC_WORKER_COUNT]:
             return WorkerProgress(freeform=("not in use",))
+        reason = self._queue.gate.reason
         return WorkerProgress(
             tranquility=self._variables[RESYNC_TRANQUILITY],
             queue_length=self._queue.length,
             persistent_errors=self._queue.persistent_errors,
-            freeform=_time_left(self._queue.seconds_left),
+            freeform=(f"fetches are paused: {reason}",)
+            if reason
+            else _time_left(self._queue.seconds_left),
         )
 
 
