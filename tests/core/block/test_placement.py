@@ -10,12 +10,16 @@ from hypothesis import strategies as st
 
 from garage_lite.core.block.placement import (
     SLICES,
+    Candidate,
     DirectoryWeight,
     Placement,
+    in_slice_of,
     place,
     quotas,
     slice_of,
+    write_order,
 )
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
 
 
@@ -131,3 +135,29 @@ def test_new_slices_are_mixed_so_that_no_run_shares_a_disk() -> None:
 def test_impossible_sets_are_refused(bad: list[DirectoryWeight]) -> None:
     with pytest.raises(ValueError):
         place(bad)
+
+
+def test_writes_prefer_working_disks_and_never_use_unavailable_ones() -> None:
+    disks = [Candidate(state.value.encode(), 1, state) for state in DiskState]
+    disks += [Candidate(b"slow", 1, DiskState.WORKING, True), Candidate(b"-", 0, DiskState.WORKING)]
+    for primary in disks:
+        order = write_order(disks, 0, primary.id)
+        assert order[:3] == [b"working", b"failing", b"slow"]
+        assert sorted(order[3:]) == [b"failed", b"full", b"read_only"]
+    assert write_order(disks, 0, b"working", current=b"slow")[0] == b"slow"
+    assert write_order(disks, 0, b"working", current=b"failed")[0] == b"working"
+
+
+def test_the_slices_of_a_bad_disk_are_shared_in_proportion_to_the_capacities() -> None:
+    disks = [Candidate(b"a", 1, DiskState.WORKING), Candidate(b"b", 3, DiskState.WORKING)]
+    assert {write_order(disks, slice, b"a")[0] for slice in range(SLICES)} == {b"a"}
+    disks.append(Candidate(b"bad", 4, DiskState.MISSING))
+    shares = Counter(write_order(disks, slice, b"bad")[0] for slice in range(SLICES))
+    assert 2.5 < shares[b"b"] / shares[b"a"] < 3.5
+
+
+def test_a_part_has_the_slice_of_its_upload_and_keeps_its_other_bytes() -> None:
+    upload, id = bytes(range(16)), bytes(range(100, 116))
+    part = in_slice_of(upload, id)
+    assert slice_of(part) == slice_of(upload)
+    assert sum(ours == theirs for ours, theirs in zip(part, id, strict=True)) == len(id) - 2

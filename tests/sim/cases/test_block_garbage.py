@@ -86,7 +86,8 @@ def test_a_drain() -> None:
         fail_packs(new, "write", errno.ENOSPC)
         with no_block_in_a_cycle():
             await cluster.change_layout(0, [0, 1, 3])
-            await cluster.until(lambda: queue_of(new).failed >= COUNT, 900)
+            await cluster.until(lambda: queue_of(new).gate.reason, 900)
+            await asyncio.sleep(60)
             new.files.fail_if(None)
             await cluster.until(
                 lambda: not block_bytes(old) and bool(block_bytes(new)), 1800, pause=1

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -151,7 +151,16 @@ class DiskChoice:
     def _refusal(self, failures: dict[BlockDirectory, NodeError]) -> NodeError:
         """Return the error that says of each directory why it takes no blocks."""
         used = [each for each in self._io.directories.values() if each.weight]
-        return _joined(failures.get(each) or _error_of_state(each) for each in used)
+        errors = {each: failures.get(each) or _error_of_state(each) for each in used}
+        # A full disk comes first, because the client can do something about it.
+        used.sort(key=lambda each: not isinstance(errors[each], DiskFull))
+        reasons = [
+            errors[each].message
+            + f" (in {each.path})" * (self.has_choice and each.path not in errors[each].message)
+            for each in used
+        ]
+        kind = DiskFull if isinstance(errors[used[0]], DiskFull) else DiskUnavailable
+        return kind("; ".join(reasons))
 
 
 def _without_frames(error: NodeError) -> NodeError:
@@ -167,10 +176,3 @@ def _error_of_state(directory: BlockDirectory) -> NodeError:
         return directory.missing_error()
     state = health.state.value.replace("_", " ")
     return DiskUnavailable(f"no data can be written to {directory.path} now (its state: {state})")
-
-
-def _joined(errors: Iterable[NodeError]) -> NodeError:
-    """A full disk comes first, because the client can do something about it."""
-    ordered = sorted(errors, key=lambda error: not isinstance(error, DiskFull))
-    kind = DiskFull if isinstance(ordered[0], DiskFull) else DiskUnavailable
-    return kind("; ".join(error.message for error in ordered))

@@ -166,15 +166,21 @@ class SingleFiles:
         finally:
             del failure  # it would keep the callers and their blocks in a cycle
 
-    async def delete(self, block: BlockHash) -> None:
+    async def delete(self, block: BlockHash, *, is_packed: bool) -> None:
         """Durably delete every file of this block, except those in directories that are
-        configured as read-only or are being emptied."""
+        configured as read-only or are being emptied.
+
+        If the block is in a pack, no unavailable disk is waited for. The scrub finds a file there.
+        """
         context = self._context
         context.small_cache.drop(block)
         async with self.locks.hold(block):
             present = self.is_stored(block)
             for directory in context.io.used_directories:
-                if self.may_exist and not (directory.read_only or directory.is_leaving):
+                is_skipped = is_packed and not directory.is_available
+                if self.may_exist and not (
+                    directory.read_only or directory.is_leaving or is_skipped
+                ):
                     job = partial(self.io.remove_all, block, directory)
                     what = f"block {block.hex()} was not deleted"
                     await self.sync_changes(await context.write(job, what, directory))

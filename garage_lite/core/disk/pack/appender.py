@@ -390,6 +390,7 @@ def _error_of(run: Callable[[], None]) -> Exception | None:
     try:
         run()
     except (OSError, NodeError) as error:
+        error.__context__ = None
         return error.with_traceback(None)
     except Exception as error:
         return error

@@ -280,10 +280,10 @@ class PackedBlocks:
     async def delete(self, block: BlockHash) -> None:
         """Durably delete every copy of this block, except files in read-only directories.
 
-        A missing block is not an error. Raises StorageFailed, including when a disk that may have a
-        single file of it is out of order. A record on such a disk is left to compaction.
+        A missing block is not an error. Raises StorageFailed, including when a disk that may have
+        its single file is out of order. A record on such a disk is left to compaction.
         """
-        await self.single_files.delete(block)
+        await self.single_files.delete(block, is_packed=self.index.location(block) is not None)
         removed: list[Location] = []
 
         def changes() -> list[Change]:

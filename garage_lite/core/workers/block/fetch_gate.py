@@ -11,7 +11,6 @@ import logging
 from typing import Final
 
 from garage_lite.core.backoff import backoff
-from garage_lite.core.block.resync import RETRY_US_MAX
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull, DiskUnavailable, NodeError
 from garage_lite.core.limits import BLOCK_BYTES
@@ -20,6 +19,7 @@ from garage_lite.core.ports import Clock
 log = logging.getLogger(__name__)
 
 PAUSE_US_MIN: Final = 5_000_000
+PAUSE_US_MAX: Final = 600_000_000
 
 
 class FetchGate:
@@ -60,7 +60,7 @@ class FetchGate:
         self._block_bytes = max(self._block_bytes, size)
         if not self._is_pausing():
             self._failures += 1
-            pause_us = backoff(self._failures, PAUSE_US_MIN, RETRY_US_MAX)
+            pause_us = backoff(self._failures, PAUSE_US_MIN, PAUSE_US_MAX)
             self._retry_us = self._clock.monotonic_us() + pause_us
         self._close(error)
 

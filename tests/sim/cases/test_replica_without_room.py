@@ -1,0 +1,134 @@
+"""A replica that can't store blocks does not download them, and catches up once it can."""
+
+import asyncio
+import errno
+
+import pytest
+
+from garage_lite.core.workers.block import resync
+from garage_lite.core.workers.block.presence import missing_blocks
+from tests.sim.cases.bulk import queue_of
+from tests.sim.cases.limited_space import BLOCK, LIMIT, delete, limit, put, simulate
+from tests.sim.harness.blocks import DATA, stored_blocks
+
+pytestmark = pytest.mark.tier("medium")
+
+OBJECTS, BLOCKS = 3, 12
+
+
+def fail_writes(node, number, suffix=""):
+    def fault(call, path):
+        return number * (call == "write" and path.startswith(DATA) and path.endswith(suffix))
+
+    node.files.fail_if(fault)
+
+
+async def take_room(node, fault):
+    if fault == "limit":
+        await limit(node, LIMIT)
+        node.running.space.metadata_bytes = lambda: LIMIT
+    else:
+        fail_writes(node, getattr(errno, fault))
+
+
+async def give_room(node):
+    node.files.fail_if(None)
+    await limit(node, None)
+
+
+@pytest.mark.parametrize(
+    ("fault", "bulk"), [("limit", False), ("ENOSPC", True), ("EROFS", False), ("EIO", False)]
+)
+def test_nothing_is_downloaded_and_nothing_counts_as_failed(fault, bulk, monkeypatch):
+    monkeypatch.setattr(resync, "BULK_BLOCKS_MIN", 4 if bulk else 256)
+
+    async def test(cluster):
+        first, _, node = cluster.nodes
+        await node.stop()
+        for number in range(OBJECTS):
+            await put(first, number)
+        await node.start()
+        await take_room(node, fault)
+        await put(first, OBJECTS, BLOCK)
+        await cluster.until(lambda: queue_of(node).gate.reason, 120)
+        await asyncio.sleep(130)
+        queue = queue_of(node)
+        assert queue.received <= (fault != "limit"), "only a write can reveal a disk's fault"
+        assert (queue.failed, queue.persistent_errors) == (0, 0)
+        missing = await node.run(lambda _: missing_blocks(queue))
+        assert missing.waiting >= BLOCKS and not missing.failed
+        await give_room(node)
+        await cluster.until(lambda: len(stored_blocks(node)) == BLOCKS + 1, 70)
+
+    simulate(test)
+
+
+def test_a_disk_that_passes_every_check_and_refuses_every_block_is_tried_ever_less_often():
+    async def test(cluster):
+        first, _, node = cluster.nodes
+        fail_writes(node, errno.EIO, ".pack")
+        for number in range(OBJECTS):
+            await put(first, number)
+        await asyncio.sleep(200)
+        queue, received = queue_of(node), queue_of(node).received
+        await asyncio.sleep(100)
+        assert queue.received - received <= BLOCKS and not queue.failed
+        node.files.fail_if(None)
+        await cluster.until(lambda: len(stored_blocks(node)) == BLOCKS, 400, pause=1)
+
+    simulate(test)
+
+
+def test_deleted_blocks_make_room_while_fetches_are_paused():
+    async def test(cluster):
+        first, _, node = cluster.nodes
+        await put(first, 0, 24 * BLOCK)
+        await cluster.until(lambda: len(stored_blocks(node)) == 24)
+        await limit(node, LIMIT)
+        await node.stop()
+        await put(first, 1)
+        await node.start()
+        await cluster.until(lambda: queue_of(node).gate.reason, 120)
+        await delete(first, 0)
+        await cluster.until(lambda: len(stored_blocks(node)) == 4, 900, pause=1)
+        assert queue_of(node).received == 4
+
+    simulate(test)
+
+
+def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
+    async def test(cluster):
+        first, _, node = cluster.nodes
+        await put(first, 0, BLOCK)
+        await cluster.until(lambda: all(map(stored_blocks, cluster.nodes)))
+        await take_room(node, "limit")
+        (name,) = stored_blocks(node)
+        for each in cluster.nodes:
+            extent = stored_blocks(each)[name]
+            each.files.rot(extent.path, extent.start)
+            await each.run(lambda one: one.storage.blocks.store.is_readable(bytes.fromhex(name)))
+        await cluster.until(lambda: queue_of(node).not_found, 200, pause=1)
+        assert queue_of(node).gate.reason
+
+    simulate(test)
+
+
+def test_a_handoff_to_a_node_without_room_sends_few_blocks():
+    async def test(cluster):
+        for number in range(OBJECTS):
+            await put(cluster.nodes[0], number)
+        old, new = cluster.nodes[2], cluster.add_node()
+        await new.start()
+        await take_room(new, "limit")
+        sender, pushed = old.running.storage.blocks.sender, []
+        push = sender.push
+        sender.push = lambda *arguments: pushed.append(arguments[1]) or push(*arguments)
+        await cluster.change_layout(0, [0, 1, 3])
+        await cluster.until(lambda: queue_of(old).failed >= BLOCKS, 900, pause=1)
+        before = len(pushed)
+        await cluster.until(lambda: queue_of(old).failed >= 3 * BLOCKS, 900, pause=1)
+        assert 0 < len(pushed) - before <= 2
+        await give_room(new)
+        await cluster.until(lambda: len(stored_blocks(new)) == BLOCKS, 30)
+
+    simulate(test)
