@@ -326,7 +326,8 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "metadata_dir": Key(_path, "the metadata log, the node's key, small state", required=True),
     "data_dir": Key(
         _data_dir,
-        "the blocks: a path, or a list of `{ path, capacity }` and `{ path, read_only = true }`",
+        "the blocks: a path, or a list of `{ path, capacity }` and `{ path, read_only = true }`;"
+        " each upload goes to one of them, in proportion to the capacities",
         required=True,
     ),
     "metadata_snapshots_dir": Key(

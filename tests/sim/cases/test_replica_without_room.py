@@ -5,6 +5,7 @@ import errno
 
 import pytest
 
+from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.block.presence import missing_blocks
 from tests.sim.cases.bulk import queue_of
@@ -113,22 +114,25 @@ def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
     simulate(test)
 
 
-def test_a_handoff_to_a_node_without_room_sends_few_blocks():
+def test_a_node_that_refuses_a_handoff_is_sent_one_block_after_each_pause():
     async def test(cluster):
+        first, _, node = cluster.nodes
+        await take_room(node, "ENOSPC")
         for number in range(OBJECTS):
-            await put(cluster.nodes[0], number)
-        old, new = cluster.nodes[2], cluster.add_node()
-        await new.start()
-        await take_room(new, "limit")
-        sender, pushed = old.running.storage.blocks.sender, []
-        push = sender.push
-        sender.push = lambda *arguments: pushed.append(arguments[1]) or push(*arguments)
-        await cluster.change_layout(0, [0, 1, 3])
-        await cluster.until(lambda: queue_of(old).failed >= BLOCKS, 900, pause=1)
-        before = len(pushed)
-        await cluster.until(lambda: queue_of(old).failed >= 3 * BLOCKS, 900, pause=1)
-        assert 0 < len(pushed) - before <= 2
-        await give_room(new)
-        await cluster.until(lambda: len(stored_blocks(new)) == BLOCKS, 30)
+            await put(first, number)
+        await asyncio.sleep(1)
+        blocks, pushed = first.running.storage.blocks, []
+        push = blocks.sender.push
+        blocks.sender.push = lambda *arguments: pushed.append(arguments[1]) or push(*arguments)
+
+        async def offer_all(_):
+            for name in stored_blocks(first):
+                statuses = (await blocks.handoff.offer(bytes.fromhex(name))).statuses
+                assert statuses.count(BlockStatus.NEEDED) == 1
+
+        for pause, count in ((0, 1), (61, 2), (61, 2)):
+            await asyncio.sleep(pause)
+            await first.run(offer_all)
+            assert len(pushed) == count
 
     simulate(test)
