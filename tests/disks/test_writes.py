@@ -346,5 +346,6 @@ async def test_a_disk_that_must_not_change_loses_nothing_to_deletes_or_upkeep(ev
         await a.disk.examine()
         await store.use_returned_disks()
         await maintain(store)
-        assert store.compaction.moved_bytes, "the space comes back without a restart"
+        left = sum(files.allocated_bytes(f"/a/packs/{name}") for name in files.names("/a/packs"))
+        assert left < 40_000, "the space comes back without a restart"
         await assert_stored(store, contents[:1])

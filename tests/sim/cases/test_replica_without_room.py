@@ -38,7 +38,13 @@ async def give_room(node):
 
 
 @pytest.mark.parametrize(
-    ("fault", "bulk"), [("limit", False), ("ENOSPC", True), ("EROFS", False), ("EIO", False)]
+    ("fault", "bulk"),
+    [
+        ("limit", False),
+        ("ENOSPC", True),
+        pytest.param("EROFS", False, marks=pytest.mark.tier("slow")),
+        pytest.param("EIO", False, marks=pytest.mark.tier("slow")),
+    ],
 )
 def test_nothing_is_downloaded_and_nothing_counts_as_failed(fault, bulk, monkeypatch):
     monkeypatch.setattr(resync, "BULK_BLOCKS_MIN", 4 if bulk else 256)
@@ -64,6 +70,7 @@ def test_nothing_is_downloaded_and_nothing_counts_as_failed(fault, bulk, monkeyp
     simulate(test)
 
 
+@pytest.mark.tier("slow")
 def test_a_disk_that_passes_every_check_and_refuses_every_block_is_tried_ever_less_often():
     async def test(cluster):
         first, _, node = cluster.nodes
@@ -114,6 +121,7 @@ def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
     simulate(test)
 
 
+@pytest.mark.tier("slow")
 def test_a_node_that_refuses_a_handoff_is_sent_one_block_after_each_pause():
     async def test(cluster):
         first, _, node = cluster.nodes
