@@ -106,3 +106,16 @@ def test_a_read_that_no_disk_can_serve_ends_as_unavailable(peers_run):
             assert w.loop.time() - begun < STALL_SECONDS + 2
 
     run(scenario())
+
+
+def test_uploads_through_a_node_do_not_wait_for_its_hung_disk():
+    async def scenario():
+        async with block_cluster() as w:
+            hang(w, 0, 60)
+            stragglers, begun = w.node(0).storage.blocks.sender.stragglers, w.loop.time()
+            stragglers.total = 2 * len(CONTENT)
+            blocks = [await w.put(0, noise(seed, len(CONTENT)), seed) for seed in range(6)]
+            assert w.loop.time() - begun < 3 and stragglers.held <= stragglers.total
+            await w.cluster.until(lambda: all(w.has(0, block) for block in blocks), 600)
+
+    run(scenario())

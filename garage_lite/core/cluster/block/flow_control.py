@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -117,6 +117,8 @@ class Stragglers:
     block."""
 
     def __init__(self, total: int = MEMORY_STRAGGLERS) -> None:
+        self.is_disk_slow: Callable[[], bool] = lambda: False
+        """Returns whether the local disks hold up sends, which then can't be cancelled."""
         self.total = total
         self.held = 0
         self._unused_seconds = 0.0
@@ -133,11 +135,14 @@ class Stragglers:
         loop = asyncio.get_running_loop()
         until = loop.time() + max_wait_seconds
         while self._blocks and self.held + size > self.total:
+            if self.is_disk_slow():
+                self._cancel(late)
+                return
             self._changed.clear()
             now = loop.time()
             if now >= until:
                 self._cancel(next(iter(self._blocks)))
-                await self._changed.wait()
+                await wait_for_event(self._changed, STUCK_SECONDS)
                 continue
             for sends in [sends for sends in self._blocks if _is_stuck(sends, now)]:
                 self._cancel(sends)
@@ -158,7 +163,7 @@ class Stragglers:
         unused = self._unused_seconds + seconds - (time() - start)
         self._unused_seconds = min(max(unused, 0.0), STUCK_SECONDS)
 
-    def _cancel(self, sends: frozenset[BlockSend]) -> None:
+    def _cancel(self, sends: Collection[BlockSend]) -> None:
         for one in sends:
             one.task.cancel()
 

@@ -47,6 +47,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import QuorumRound
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.cluster.throttle import Throttle
+from garage_lite.core.disk.block.jobs import WATCH_SECONDS
 from garage_lite.core.errors import StaleLayout, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup, NodeSet
@@ -154,6 +155,7 @@ class BlockSender:
         self._throttle = throttle
         self._supports = supports
         self.stragglers = Stragglers()
+        self.stragglers.is_disk_slow = service.is_disk_slow
         self._windows: dict[NodeId, SendWindow] = defaultdict(SendWindow)
         self._background = TaskSet(
             partial(log.debug, "block references could not be sent to a node: %s")
@@ -269,6 +271,9 @@ class BlockSender:
 
     async def _send(self, sending: BlockSend, lookup: Lookup, node: NodeId, put: _Put) -> Any:
         if node == self._cluster.node:
+            # Unlike the write, this wait can be cancelled. The disk's threads set no event.
+            while self._service.is_disk_slow():  # noqa: ASYNC110
+                await asyncio.sleep(WATCH_SECONDS)
             return await self._service.keep(*put, verify=False)
         size = put.stored.size
         is_small = size <= IN_REQUEST_BYTES_MAX and put.ticket is None

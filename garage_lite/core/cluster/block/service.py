@@ -56,6 +56,7 @@ from garage_lite.core.errors import (
     NodeError,
     Unavailable,
 )
+from garage_lite.core.health.disks import MAY_TAKE_WRITES
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, partition_of
 from garage_lite.core.limits import (
     BLOCK_BYTES_MAX,
@@ -171,6 +172,13 @@ class BlockService:
 
             self._batches = ReplicaBatches(self._store, self._layout, self._announce_stored)
         return self._batches
+
+    def is_disk_slow(self) -> bool:
+        """Return whether a block would have to wait, because every disk that takes it is slow."""
+        disks = [each.disk for each in self._store.files.directories]
+        if not any(disk.is_slow for disk in disks):
+            return False
+        return {disk.is_slow for disk in disks if disk.state in MAY_TAKE_WRITES} == {True}
 
     def _announce_stored(self) -> None:
         self.block_stored.set()
