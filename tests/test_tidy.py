@@ -140,6 +140,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "core.disk.pack.appender",
         "core.executor",
         "core.store.password_hash",
+        "privileged.server",
     ),
     "time": ("core.optional", "system"),
     "uuid": (),

@@ -6,6 +6,7 @@ import asyncio
 from typing import Any, Final
 
 from garage_lite.privileged.protocol import (
+    CHECK_SECONDS_MAX,
     RESPONSE_BYTES_MAX,
     SOCKET,
     HostDisk,
@@ -34,8 +35,9 @@ class PrivilegedClient:
             raise Refused(
                 "absent", f"can't connect to the privileged helper at {self.path}: {error.strerror}"
             ) from error
+        extra_seconds = CHECK_SECONDS_MAX if operation == "check_file_system" else 0
         try:
-            async with asyncio.timeout(RESPONSE_SECONDS_MAX):
+            async with asyncio.timeout(RESPONSE_SECONDS_MAX + extra_seconds):
                 writer.write(encode_line({"verb": operation, **arguments}))
                 await writer.drain()
                 return read_response(await reader.readline())
@@ -52,6 +54,10 @@ class PrivilegedClient:
         """Return the machine's disks, or an empty list if the service is missing. Raises
         Refused."""
         return [HostDisk(**fields) for fields in await self._list("list_disks")]
+
+    async def unused_disks(self) -> list[HostDisk]:
+        """Like `disks`, for the disks that could take a backup. This wakes none of them."""
+        return [HostDisk(**fields) for fields in await self._list("list_unused_disks")]
 
     async def volumes(self) -> list[Volume]:
         """Like `disks`, for the file systems that can hold a backup."""

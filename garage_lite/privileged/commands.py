@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, Protocol
 from garage_lite.privileged.protocol import Refused
 
 _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
+_KILL_SECONDS: Final = 1.0
 
 
 class CommandResult(NamedTuple):
@@ -70,23 +71,49 @@ class HostSystem(Protocol):
 class LocalSystem:
     """The `HostSystem` of this machine."""
 
+    def __init__(self, path: str = "") -> None:
+        """Programs are looked for in the folders of `path` before the system's."""
+        self._path = f"{path}:{_PATH}" if path else _PATH
+        self._stuck: dict[tuple[str, str], subprocess.Popen[str]] = {}
+        """The processes that were killed but still wait for a device, by program and last word."""
+
+    def has_stuck_process(self) -> bool:
+        return any(each.poll() is None for each in list(self._stuck.values()))
+
     def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
+        key, pipe = (words[0], words[-1]), subprocess.PIPE
+        if (earlier := self._stuck.get(key)) is not None and earlier.poll() is None:
+            raise Refused("failed", f"{words[0]} does not respond")
+        self._stuck.pop(key, None)
         try:
-            done = subprocess.run(
+            process = subprocess.Popen(
                 words,
-                input=given,
-                capture_output=True,
+                stdin=pipe,
+                stdout=pipe,
+                stderr=pipe,
                 text=True,
                 errors="replace",
-                timeout=seconds,
                 cwd="/",
-                env={"PATH": _PATH, "LC_ALL": "C.UTF-8"},
+                env={"PATH": self._path, "LC_ALL": "C.UTF-8"},
             )
         except FileNotFoundError as error:
             raise Refused("missing", f"{words[0]} is not installed") from error
+        try:
+            output, stderr = process.communicate(given, seconds)
         except subprocess.TimeoutExpired as error:
+            self._abandon(key, process)
             raise Refused("failed", f"{words[0]} took longer than {seconds:.0f} s") from error
-        return CommandResult(done.returncode, done.stdout, done.stderr.strip())
+        return CommandResult(process.returncode, output, stderr.strip())
+
+    def _abandon(self, key: tuple[str, str], process: subprocess.Popen[str]) -> None:
+        """Kill a process. One that waits for a hung disk ends only when the disk answers."""
+        process.kill()
+        for each in filter(None, (process.stdin, process.stdout, process.stderr)):
+            each.close()
+        try:
+            process.wait(_KILL_SECONDS)
+        except subprocess.TimeoutExpired:
+            self._stuck[key] = process
 
     def read(self, path: str) -> str:
         try:

@@ -10,9 +10,11 @@ import json
 import logging
 import re
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.health.smart import findings_of
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.protocol import HostDisk, Refused
 
@@ -31,9 +33,9 @@ FOLDER: Final = "garage-lite"
 UNITS: Final = "/etc/systemd/system"
 _REUSABLE: Final = frozenset({"ext4", "btrfs", "xfs"})
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_BAD_SECTOR_ATTRIBUTES: Final = frozenset({5, 197, 198})
-_BAD_SECTOR_NAMES: Final = re.compile(r"realloc|retire|pending|unc|bad|fail|err", re.IGNORECASE)
-"""Vendors reuse attribute numbers: on some SSDs, 198 counts the gigabytes read."""
+_MEMBERS: Final = re.compile(r".*_member|crypto_LUKS|BitLocker|bcache|swap|ceph.*")
+"""The signatures of devices that can be in use without a mount of their own."""
+_HEALTH_THREADS: Final = 4
 
 
 class Owner(NamedTuple):
@@ -59,7 +61,42 @@ class Disks:
 
     def all(self) -> list[HostDisk]:
         """Return every disk that could hold data, including the system disk. Raises Refused."""
-        return [self._describe(found) for found in self.list_devices()]
+        devices = self.list_devices()
+        with ThreadPoolExecutor(_HEALTH_THREADS) as threads:
+            healths = list(threads.map(self._health, [each["name"] for each in devices]))
+        return [self._describe(each, *told) for each, told in zip(devices, healths, strict=True)]
+
+    def unused(self) -> list[HostDisk]:
+        """Return the disks that nothing uses, judging only by what the kernel and udev remember.
+
+        That leaves out memory cards, Garage Lite's data disks, and internal disks with another
+        system. The state of each is "unused". Raises Refused.
+        """
+        devices = self.list_devices()
+        parts = [part for each in devices for part in device_tree(each)]
+        # Only one device of a btrfs shows the mount.
+        mounted = {part["uuid"] for part in parts if any(part["mountpoints"] or ())} - {None}
+
+        def is_taken(part: Mapping[str, Any], kind: str) -> bool:
+            return bool(
+                any(part["mountpoints"] or ())
+                or part["uuid"] in mounted
+                or part["type"] not in ("disk", "part")
+                or part["ro"]
+                or _is_ours(part)
+                or _MEMBERS.fullmatch(part["fstype"] or "")
+                or (kind == "disk" and part["fstype"] == "vfat")  # an EFI system partition
+                or (part["uuid"] and self._has_unit(part["uuid"]))
+            )
+
+        return [
+            HostDisk(_id(d), d["name"], _model(d), int(d["size"]), kind, "unused", "", "", None)
+            for d in devices
+            if (kind := kind_of(d)) != "sd" and not any(is_taken(p, kind) for p in device_tree(d))
+        ]
+
+    def _has_unit(self, uuid: str) -> bool:
+        return bool(self.system.read(f"{UNITS}/{systemd_escape(self._path(uuid))}.mount"))
 
     def format(self, id: str, confirmation: str) -> str:
         """Create an ext4 file system on the whole disk, mount it persistently and return its path.
@@ -204,7 +241,7 @@ class Disks:
             if self._names.fullmatch(each["name"]) and int(each["size"] or 0) > 0
         ]
 
-    def _describe(self, found: Mapping[str, Any]) -> HostDisk:
+    def _describe(self, found: Mapping[str, Any], health: str, celsius: int | None) -> HostDisk:
         name = found["name"]
         if self._is_used(found):
             state = "in_use"
@@ -217,12 +254,11 @@ class Disks:
             for part in device_tree(found)
             if part["fstype"]
         )
-        health, celsius = self._health(name)
         reusable = _reusable_part(found) if state == "full" else None
         return HostDisk(
             id=_id(found),
             name=name,
-            model=(found["model"] or "").strip(),
+            model=_model(found),
             size=int(found["size"]),
             kind=kind_of(found),
             state=state,
@@ -261,7 +297,7 @@ class Disks:
         not woken."""
         flags = ("--json", "--info", "--health", "--attributes", "--nocheck=standby")
         try:
-            result = self.system.run("smartctl", *flags, f"/dev/{name}", seconds=20)
+            result = self.system.run("smartctl", *flags, f"/dev/{name}", seconds=10)
             report = json.loads(result.output)
         except (Refused, ValueError) as error:
             log.debug("No health of %s: %s", name, error)
@@ -276,21 +312,12 @@ def parse_smart_report(report: Mapping[str, Any]) -> tuple[str, int | None]:
         case {"passed": False}:
             return "failing", celsius
         case {"passed": True}:
-            return "worn" if _is_worn(report) else "good", celsius
+            return "worn" if findings_of(report) else "good", celsius
     return "", celsius
 
 
-def _is_worn(report: Mapping[str, Any]) -> bool:
-    """Return whether the disk has had unreadable sectors or has used up its rated write
-    endurance."""
-    has_bad_sectors = any(
-        each["raw"]["value"]
-        for each in report.get("ata_smart_attributes", {}).get("table", ())
-        if each["id"] in _BAD_SECTOR_ATTRIBUTES
-        and ("name" not in each or _BAD_SECTOR_NAMES.search(each["name"]))
-    )
-    used = report.get("nvme_smart_health_information_log", {}).get("percentage_used", 0)
-    return has_bad_sectors or used >= 100
+def _model(found: Mapping[str, Any]) -> str:
+    return str(found["model"] or "").strip()
 
 
 def kind_of(found: Mapping[str, Any]) -> str:

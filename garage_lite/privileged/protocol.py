@@ -14,6 +14,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Mapping
+from enum import Enum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NodeError
@@ -29,6 +30,10 @@ BACKUP_MOUNT: Final = "backup-"
 """The name of a backup disk's mount point, before the id of its volume."""
 BACKUPS: Final = "garage-lite-backups"
 """The folder on a backup disk that belongs to the node's user."""
+OWN_MOUNT: Final = rf"disk-[0-9a-f]{{8}}|{BACKUP_MOUNT}[0-9a-f]{{16}}"
+"""The name of the mount point of a data disk or a backup disk."""
+CHECK_SECONDS_MAX: Final = 6 * 3600
+"""The time that e2fsck gets. A full check of a large USB disk with many files takes hours."""
 
 
 class Refused(NodeError):
@@ -65,8 +70,17 @@ _NOW_MAX: Final = 4_102_444_800
 """The first second of 2100."""
 _DISK: Final = _text(r"[a-z0-9]{3,16}-[0-9a-f]{16}")
 _VOLUME: Final = _text(r"[0-9a-f]{16}")
+_MOUNT: Final = _text(OWN_MOUNT)
 OPERATIONS: Final[Mapping[str, Mapping[str, ArgumentValidator]]] = {
     "list_disks": {},
+    "list_unused_disks": {},
+    "read_smart": {
+        "drive": _text(r"[a-z][a-z0-9]{2,15}"),
+        "is_active": lambda value: type(value) is bool,
+    },
+    "test_file_system": {"mount": _MOUNT},
+    "unmount_file_system": {"mount": _MOUNT},
+    "check_file_system": {"mount": _MOUNT},
     "format_disk": {
         "disk": _DISK,
         "confirmation": _text(r"[a-z0-9]{0,16}"),
@@ -122,6 +136,17 @@ class HostDisk(NamedTuple):
     celsius: int | None
     reusable_bytes: int = 0
     """The size of the Linux file system that `reuse_disk` would mount, or 0 if there is none."""
+
+
+class CheckResult(Enum):
+    """The result of `check_file_system`. Unless it is DAMAGED, the file system takes writes."""
+
+    CLEAN = "clean"
+    CORRECTED = "corrected"
+    UNCHECKED = "unchecked"
+    """It was only mounted again, which is how btrfs and XFS recover."""
+    DAMAGED = "damaged"
+    """It needs a person, and is mounted read-only if that is possible."""
 
 
 class Volume(NamedTuple):

@@ -1,8 +1,9 @@
 """The server of the privileged service, which listens on a Unix socket opened by systemd.
 
 The socket's mode controls which users can connect, and the server also checks each client's
-credentials with the kernel. Requests are handled one at a time, and each is logged. The process
-exits when idle, and systemd restarts it for the next request.
+credentials with the kernel. Requests are handled one at a time, except those that wait for a
+failing disk, and each is logged. The process exits when idle, and systemd restarts it for the next
+request.
 """
 
 from __future__ import annotations
@@ -10,10 +11,12 @@ from __future__ import annotations
 import logging
 import socket
 import struct
+import threading
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from garage_lite.privileged.disks import Disks
+from garage_lite.privileged.file_systems import FileSystems
 from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import (
     REQUEST_BYTES_MAX,
@@ -22,6 +25,7 @@ from garage_lite.privileged.protocol import (
     encode_line,
     read_request,
 )
+from garage_lite.privileged.smart import read_smart
 from garage_lite.privileged.upgrade import PackageUpgrader
 from garage_lite.privileged.volumes import Volumes
 from garage_lite.privileged.web_ports import bind_received_socket
@@ -36,6 +40,11 @@ READS_MAX: Final = 8
 must not block other clients."""
 _CREDENTIALS: Final = struct.Struct("=iII")
 """`struct ucred` from socket(7): process, user and group ids."""
+_IN_THREADS: Final = frozenset(
+    {"read_smart", "test_file_system", "unmount_file_system", "check_file_system"}
+)
+"""The operations that may wait long for the one disk that they name."""
+THREADS_MAX: Final = 16
 
 OperationHandler = Callable[..., Any]
 
@@ -44,9 +53,19 @@ def operation_handlers(
     disks: Disks, host: HostControl, upgrader: PackageUpgrader
 ) -> Mapping[str, OperationHandler]:
     """Return the handler for each operation in protocol.OPERATIONS."""
-    volumes = Volumes(disks)
+    volumes, file_systems = Volumes(disks), FileSystems(disks)
+
+    def smart(drive: str, is_active: bool) -> list[str]:
+        verdict, detail, model = read_smart(disks.system, drive, is_active)
+        return [verdict.value, detail, model]
+
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],
+        "list_unused_disks": lambda: [disk._asdict() for disk in disks.unused()],
+        "read_smart": smart,
+        "test_file_system": lambda mount: file_systems.test(mount),
+        "unmount_file_system": lambda mount: file_systems.unmount(mount),
+        "check_file_system": lambda mount: file_systems.check(mount).value,
         "format_disk": lambda disk, confirmation: {"path": disks.format(disk, confirmation)},
         "mount_disk": lambda disk: {"path": disks.mount(disk)},
         "reuse_disk": lambda disk: {"path": disks.reuse(disk)},
@@ -81,14 +100,21 @@ class PrivilegedServer:
     ):
         """`users` holds the ids of the users whose requests are accepted."""
         self._listening, self._users, self._handlers = listening, users, handlers
+        self._waiting: set[str] = set()
+        """The drives and mounts for which a thread is working."""
 
-    def serve(self, idle_seconds: float | None = IDLE_SECONDS) -> None:
-        """Serve requests until no client has connected for `idle_seconds`."""
+    def serve(
+        self, idle_seconds: float | None = IDLE_SECONDS, is_busy: Callable[[], bool] = bool
+    ) -> None:
+        """Serve requests until no client has connected for `idle_seconds`, and nothing is left
+        running. systemd would start no new service while it waits for a process of this one."""
         self._listening.settimeout(idle_seconds)
         while True:
             try:
                 client, _ = self._listening.accept()
             except TimeoutError:
+                if self._waiting or is_busy():
+                    continue
                 return
             descriptors: list[int] = []
             with client:
@@ -115,11 +141,37 @@ class PrivilegedServer:
             if request.operation == "bind_web_port":
                 arguments = {**request.arguments, "descriptors": descriptors}
                 request = request._replace(arguments=arguments)
+            if request.operation in _IN_THREADS:
+                self._start_thread(client, request)
+                return
             response = {"done": self._dispatch(request)}
         except Refused as refused:
             log.warning("User %d, process %d: refused: %s", user, process, refused.message)
             response = {"refused": refused.code, "why": refused.message}
         client.sendall(encode_line(response))
+
+    def _start_thread(self, client: socket.socket, request: PrivilegedRequest) -> None:
+        subject = request.arguments.get("drive") or request.arguments["mount"]
+        if subject in self._waiting or len(self._waiting) >= THREADS_MAX:
+            raise Refused("busy", f"an earlier request for {subject} has not ended")
+        arguments = (client.dup(), request, subject)
+        self._waiting.add(subject)
+        threading.Thread(target=self._serve_in_thread, args=arguments, daemon=True).start()
+
+    def _serve_in_thread(
+        self, client: socket.socket, request: PrivilegedRequest, subject: str
+    ) -> None:
+        with client:
+            try:
+                response = {"done": self._dispatch(request)}
+            except Refused as refused:
+                log.warning("%s: refused: %s", request.redacted(), refused.message)
+                response = {"refused": refused.code, "why": refused.message}
+            self._waiting.discard(subject)
+            try:
+                client.sendall(encode_line(response))
+            except OSError as error:
+                log.warning("A client disconnected: %s", error)
 
     def _dispatch(self, request: PrivilegedRequest) -> Any:
         try:

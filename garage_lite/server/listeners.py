@@ -34,6 +34,7 @@ from garage_lite.server.dynamic_dns import add_dynamic_dns
 from garage_lite.server.friends import add_friends
 from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.server.smart import watch_smart
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
@@ -116,6 +117,7 @@ async def open_listeners(
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
         await stop.enter_async_context(in_background(deliver_events(admin)))
+        await stop.enter_async_context(in_background(watch_smart(node.disks, console.privileged)))
         _serve_peers(node, mesh, https, source, admin)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
         name, clock, entropy = node.key.node.hex()[:16], node.platform.clock, node.platform.entropy

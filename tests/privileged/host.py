@@ -233,6 +233,8 @@ class SimBox:
     def names(self, path: str) -> list[str]:
         if path == "/sys/class/net":
             return self.interfaces
+        if path == "/sys/block":
+            return list(self.disks)
         return [Path(each).name for each in self.files if each.startswith(f"{path}/")]
 
     def replace(self, path: str, text: str, mode: int = 0o644) -> None:

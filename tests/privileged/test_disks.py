@@ -54,6 +54,24 @@ def test_what_is_told_of_each_disk() -> None:
     assert (told["mmcblk0"].kind, told["sdc"].kind) == ("sd", "disk")
 
 
+def test_unused_disks_are_found_without_touching_any() -> None:
+    box, found = disks(
+        SYSTEM,
+        SimDisk("sda"),
+        SimDisk("sdb", file_system="exfat", uuid="12AB-34CD"),
+        SimDisk("sdc", file_system="btrfs", uuid="pool", mounted="/mnt/pool"),
+        SimDisk("sdd", file_system="btrfs", uuid="pool"),
+        SimDisk("sde", file_system="zfs_member"),
+        SimDisk("sdf", file_system="ext4", label="garage-lite", uuid=OTHER),
+        SimDisk("sdg", file_system="vfat", tran="sata"),
+        SimDisk("sdh", read_only=True),
+        SimDisk("mmcblk1", tran="mmc"),
+    )
+    box.is_free = box.read_start = None  # type: ignore[assignment]
+    assert [disk.name for disk in found.unused()] == ["sda", "sdb"]
+    assert [words[0] for words in box.ran] == ["lsblk"]
+
+
 def test_an_empty_disk_is_formatted_and_mounted_for_good() -> None:
     box, found = disks(SYSTEM, SimDisk("sda", serial="S1"))
     path = found.format(id_of(found, "sda"), "")

@@ -27,6 +27,7 @@ class FileDisk(LocalSystem):
     """
 
     def __init__(self, image: Path) -> None:
+        super().__init__()
         require_programs("blkid", "mkfs.ext4", "wipefs")
         self.image, self.units = image, dict[str, str]()
         with image.open("wb") as file:

@@ -42,4 +42,6 @@ def caretaker(context: Context) -> None:
         PackageUpgrader(system, installed, PUBLIC_KEY, SECOND_KEY),
     )
     with socket.socket(fileno=LISTEN_FDS_START) as listening:
-        PrivilegedServer(listening, {0, node.pw_uid}, handlers).serve()
+        PrivilegedServer(listening, {0, node.pw_uid}, handlers).serve(
+            is_busy=system.has_stuck_process
+        )

@@ -6,7 +6,7 @@ import sys
 from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.tables import print_table
+from garage_lite.cli.shell.tables import format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 
@@ -21,7 +21,7 @@ async def list_disks(context: Context, api: Api) -> int:
         for _, report in sorted(reports.items())
         for disk in report["disks"]
     ]
-    print_table([("Node", "Path", "Holds", "Free", "Size", "State"), *rows])
+    print_table([("Node", "Path", "Holds", "Free", "Size", "State", "SMART"), *rows])
     for id, why in responses["error"].items():
         print(f"Node {id[:16]} did not answer: {printable(why)}", file=sys.stderr)
     return int(bool(responses["error"]))
@@ -47,4 +47,14 @@ def _row(node: str, disk: dict[str, Any]) -> tuple[str, ...]:
         state += f" ({disk['reason']})"
     if disk["failing"]:
         state += f"{'' if disk['state'] == 'failing' else ', failing'} ({disk['failing']})"
-    return (node, disk["path"], ", ".join(disk["roles"]), *sizes, state)
+    smart = printable("; ".join(map(_smart, disk["smart"]))) or "not read yet"
+    return (node, disk["path"], ", ".join(disk["roles"]), *sizes, state, smart)
+
+
+def _smart(reading: dict[str, Any]) -> str:
+    if reading["verdict"] == "asleep":
+        return "not read until the disk is awake"
+    if reading["verdict"] not in ("passed", "warning"):
+        return f"not read: {reading['detail']}"
+    drive = reading["model"] or reading["device"]
+    return f"{reading['verdict']} ({drive}, {format_time(reading['time'])})"

@@ -34,6 +34,7 @@ from garage_lite.core.health.disks import (
     advance,
     merged,
 )
+from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.ports import Clock, Files, OpenMode, VolumeState
 from garage_lite.core.tasks import wait_for_event
@@ -97,6 +98,8 @@ class Disk:
         self.reserve_bytes = 0
         self.error_count = 0
         """The I/O errors since the node started."""
+        self.smart: tuple[DriveReading, ...] = ()
+        """The last SMART reading of each drive below the directory."""
         self.on_change: Callable[[], None] = lambda: None
         self.operations: dict[int, int] = {}
         """The monotonic time in microseconds at which each thread began its current call."""

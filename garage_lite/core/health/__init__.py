@@ -3,6 +3,7 @@ It does no I/O.
 
     conditions    derives the current conditions from observations
     disks         the state machine of one disk
+    smart         what a SMART report means, and when a drive is read
     events        records the start and end of each condition once
     losses        the losses that the owner has yet to accept
     notices       states that raise no alert, such as a node that is still copying

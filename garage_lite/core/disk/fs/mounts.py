@@ -73,9 +73,18 @@ def _unescaped(path: str) -> str:
 def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
     """Return the type and options of the mount that holds a path without links. The type is "" if
     the system does not report it. An ext4 without a journal has the extra option `nojournal`."""
+    device, (kind, _, listed) = _mount_of(files, path)
+    options = listed.split(",")
+    if kind == "ext4" and _lacks_journal(files, device):
+        options.append("nojournal")
+    return kind, options
+
+
+def _mount_of(files: Files, path: str) -> tuple[str, list[str]]:
+    """Return the MAJOR:MINOR of a path without links, and its mount's type, source and options."""
     number = _device_number(files, path) or 0
     device = f"{number >> 8 & 0xFFF}:{number & 0xFF | number >> 12 & 0xFFF00}"
-    best, found = (False, 0), ("", [""])
+    best, found = (False, 0), ["", "", ""]
     for line in _text(files, "/proc/self/mountinfo", MIB).splitlines():
         before, _, after = line.partition(" - ")
         fields, source = before.split(), after.split(" ")
@@ -85,20 +94,72 @@ def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
         # The device tells a mount from one that it hides. A btrfs subvolume has its own number.
         rank = (fields[2] == device, len(point))
         if f"{path}/".startswith(point) and rank >= best:
-            best, found = rank, (source[0], source[2].split(","))
-    kind, options = found
-    if kind == "ext4" and _lacks_journal(files, device):
-        options.append("nojournal")
-    return kind, options
+            best, found = rank, source[:3]
+    return device, found
+
+
+def drives_holding(files: Files, path: str) -> list[str]:
+    """Return the names of all whole disks below a path without links, through partitions, LVM,
+    dm-crypt, md and btrfs. There are none for a network file system or ZFS."""
+    device, (kind, source, _) = _mount_of(files, path)
+    name = _block_name(files, f"/sys/dev/block/{device}") or _source_name(files, source)
+    names = [name] if name else []
+    for each in _entries(files, "/sys/fs/btrfs") if kind == "btrfs" else ():
+        if name in (members := _entries(files, f"/sys/fs/btrfs/{each}/devices")):
+            names = members
+    return sorted({drive for each in names for drive in _drives_below(files, each)})
+
+
+def _source_name(files: Files, source: str) -> str:
+    """Return the kernel's name for the source of a mount, or "" if that is no block device."""
+    name = source.rpartition("/")[2]
+    if source.startswith("/dev/mapper/"):
+        for each in _entries(files, "/sys/block"):
+            if _text(files, f"/sys/block/{each}/dm/name", _SMALL_READ).strip() == name:
+                return each
+    return _block_name(files, f"/sys/class/block/{name}") if source.startswith("/dev/") else ""
+
+
+def _drives_below(files: Files, name: str) -> list[str]:
+    folder = f"/sys/class/block/{name}"
+    if files.exists(f"{folder}/partition"):
+        below = [_block_name(files, f"{folder}/..")]
+    else:
+        below = _entries(files, f"{folder}/slaves")
+    return [each for lower in below if lower for each in _drives_below(files, lower)] or [name]
+
+
+def _block_name(files: Files, folder: str) -> str:
+    found = re.search(r"^DEVNAME=(.+)$", _text(files, f"{folder}/uevent", _SMALL_READ), re.M)
+    return "" if found is None else found[1]
+
+
+def _entries(files: Files, folder: str) -> list[str]:
+    try:
+        return [name.rstrip("/") for name in files.names(folder)]
+    except OSError:
+        return []
+
+
+def disk_mounts_text(files: Files) -> str:
+    """Return a text that changes when a disk is mounted or unmounted."""
+    lines = _text(files, "/proc/self/mountinfo", MIB).splitlines()
+    found = (line.split() for line in lines if " /dev/" in line.partition(" - ")[2])
+    return " ".join(sorted({f"{fields[2]}:{fields[4]}" for fields in found if fields[3] == "/"}))
+
+
+def io_count(files: Files, drive: str) -> int:
+    """Return the number of sectors that a whole disk has read and written, or 0 if unknown."""
+    fields = _text(files, f"/sys/block/{drive}/stat", _SMALL_READ).split()
+    return int(fields[2]) + int(fields[6]) if len(fields) > 6 else 0
 
 
 def _lacks_journal(files: Files, device: str) -> bool:
     """Return whether Linux says that the ext4 on a device has no journal. That needs /sys."""
-    event = _text(files, f"/sys/dev/block/{device}/uevent", _SMALL_READ)
-    name = re.search(r"^DEVNAME=(.+)$", event, re.MULTILINE)
-    if name is None:
+    name = _block_name(files, f"/sys/dev/block/{device}")
+    if not name:
         return False
-    return _text(files, f"/sys/fs/ext4/{name[1]}/journal_task", _SMALL_READ).strip() == "<none>"
+    return _text(files, f"/sys/fs/ext4/{name}/journal_task", _SMALL_READ).strip() == "<none>"
 
 
 def disk_of(source: str) -> str:

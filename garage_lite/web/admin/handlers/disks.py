@@ -6,6 +6,7 @@ from typing import Any
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskStatus
+from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -17,10 +18,11 @@ from garage_lite.web.admin.protocol.operation import changes, reads
 @reads("ListDisks", "node", refresh=False)
 async def list_disks(context: AdminContext, fields: AdminFields) -> Any:
     """List the disks with their states. A disk with both metadata and data is listed once."""
-    node = context.facts.node
+    node, statuses = context.facts.node, await disk_statuses(context)
+    smart = {disk.id: [_smart_json(each) for each in disk.smart] for disk in context.disks}
     return {
         "name": display_name(context, node) or node.hex()[:16],
-        "disks": [_disk_json(each) for each in await disk_statuses(context)],
+        "disks": [_disk_json(each) | {"smart": smart.get(each.id, [])} for each in statuses],
     }
 
 
@@ -53,6 +55,16 @@ def named_disk(context: AdminContext, name: str) -> list[Disk]:
         paths = ", ".join(group[0].path for group in groups)
         raise bad_request(coded("disk.unknown", text, name=name[:200], paths=paths))
     return found[0]
+
+
+def _smart_json(found: DriveReading) -> dict[str, Any]:
+    return {
+        "device": found.drive,
+        "model": found.reading.model,
+        "verdict": found.reading.verdict.value,
+        "detail": found.reading.detail,
+        "time": format_date(found.at_ms),
+    }
 
 
 def _disk_json(disk: DiskStatus) -> dict[str, Any]:
