@@ -10,6 +10,8 @@ uses `join` and `restore`.
     alerts            alerts that the appliance sends by itself, also while its node does not run
     outages           decides when the node counts as out of service
     offline_jobs      repairs or moves the node's files before the node starts
+    remounts          has a file system that failed checked and mounted again
+    check_limit       how often that is done
     disk_move         copies the node's files to another disk
     config_edit       changes one setting in the text of garage.toml
     mdns              advertises the node and finds its peers on the local network

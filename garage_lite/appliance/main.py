@@ -30,6 +30,7 @@ from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.offline_jobs import JobRunner
 from garage_lite.appliance.outages import Phase
+from garage_lite.appliance.remounts import Remounts
 from garage_lite.appliance.restore import restore_node
 from garage_lite.appliance.role import assign_role
 from garage_lite.appliance.settings import SettingsFile, appliance_flags
@@ -173,12 +174,14 @@ async def _serve(
         )
         await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
         notifier.ready("Starting the node")
+        await appliance.remounts.start_requested()
         await appliance.jobs.start_requested()
         await appliance.resume()
         notify_launcher(appliance.failure)
         notifier.started(appliance.failure)
         await stop.enter_async_context(in_background(appliance.disk_watch.run()))
         await stop.enter_async_context(in_background(appliance.update_mounts()))
+        await stop.enter_async_context(in_background(appliance.remounts.run()))
         await stopping.wait()
         log.info("Stopping")
         notifier.stopping()
@@ -230,6 +233,23 @@ class Appliance:
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
         self.jobs = JobRunner(Host(), self.settings, self._resume_after_job)
+        privileged = PrivilegedClient(options.caretaker)
+        self.remounts = Remounts(
+            self._files, options.directory, SystemClock(), privileged, self, alerts.tell
+        )
+
+    @property
+    def node(self) -> Node | None:
+        return self._node
+
+    @property
+    def is_working_offline(self) -> bool:
+        return self.jobs.uses_files or self.restorer.progress is not None
+
+    def restart_now(self) -> bool:
+        if self._notifier.is_supervised:
+            self._restart()
+        return self._notifier.is_supervised
 
     async def _resume_after_job(self) -> bool:
         await self.resume()
@@ -248,7 +268,7 @@ class Appliance:
         """Return the node's phase, and why it has failed. Any thread may call this."""
         if self._running is not None:
             return Phase.RUNNING, ""
-        if self.jobs.uses_files or self.restorer.progress is not None:
+        if self.is_working_offline:
             return Phase.MAINTENANCE, ""
         if self._files.exists(self._config_path):
             return Phase.FAILED if self.failure else Phase.STARTING, self.failure
@@ -289,6 +309,9 @@ class Appliance:
                     origin_check.set_public_url((await self.settings.addresses()).console)
                 if self.jobs.uses_files:
                     return
+                if self.remounts.obstacle:
+                    self.failure, self.is_damaged = self.remounts.obstacle, False
+                    return
                 with explaining():
                     await self._require_disk()
                     config = load(self._config_path, appliance_flags())
@@ -304,6 +327,7 @@ class Appliance:
             except (GarageLiteError, OSError) as error:
                 self.failure = error.message if isinstance(error, GarageLiteError) else str(error)
                 self.is_damaged = isinstance(error, StorageFailed)
+                self.remounts.note_failed_start(error, self.disk_watch.metadata_dir)
                 log.error("The node failed to start: %s", self.failure)
             else:
                 self.failure = ""

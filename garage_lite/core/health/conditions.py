@@ -46,6 +46,10 @@ class ConditionKind(Enum):
     DISK_FAILED = "disk_failed"
     """A disk is missing or not responding, or its writes fail. The detail `state` says which."""
     DISK_FAILING = "disk_failing"
+    DISK_REMOUNTED = "disk_remounted"
+    """This and the next two are outcomes of an appliance's check of a file system that failed."""
+    DISK_CHECK_FAILED = "disk_check_failed"
+    DISK_GIVEN_UP = "disk_given_up"
     METADATA_FAILED = "metadata_failed"
     METADATA_DAMAGED = "metadata_damaged"
     DATA_RECOVERED = "data_recovered"
@@ -100,6 +104,9 @@ MOMENTARY: Final = frozenset(
         ConditionKind.BLOCKS_DAMAGED,
         ConditionKind.DATA_RECOVERED,
         ConditionKind.DISK_EMPTIED,
+        ConditionKind.DISK_CHECK_FAILED,
+        ConditionKind.DISK_GIVEN_UP,
+        ConditionKind.DISK_REMOUNTED,
         ConditionKind.NOTIFICATIONS_DROPPED,
         ConditionKind.UPDATE_AVAILABLE,
     }

@@ -118,6 +118,9 @@ def test_a_node_that_keeps_its_role_is_not_offered_to_be_given_up():
         not in (
             ConditionKind.BLOCKS_DAMAGED,
             ConditionKind.DATA_RECOVERED,
+            ConditionKind.DISK_CHECK_FAILED,
+            ConditionKind.DISK_GIVEN_UP,
+            ConditionKind.DISK_REMOUNTED,
             ConditionKind.DISK_EMPTIED,
             ConditionKind.UPDATE_AVAILABLE,
         )

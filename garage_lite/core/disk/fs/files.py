@@ -171,7 +171,8 @@ class JournalFile(LocalFile):
 
     def close(self) -> None:
         super().close()
-        self._buffer.close()
+        with suppress(BufferError):  # The traceback of a failed write has a view, and frees it.
+            self._buffer.close()
 
 
 def _open_journal(path: str) -> JournalFile:
