@@ -22,6 +22,7 @@ from garage_lite.web.console.handlers import (
     pairing_server,
     profile,
     traffic,
+    unused_disks,
     update,
     welcome,
 )
@@ -72,6 +73,7 @@ MODULES: Final = (
     add_disk,
     offline_jobs,
     backups,
+    unused_disks,
     audit,
 )
 """The handler modules. Each defines ROUTES."""

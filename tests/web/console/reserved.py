@@ -33,6 +33,7 @@ ADMIN_OPERATIONS = """
 """
 ADMIN_ROUTES = """
     GET:/api/alerts GET:/api/alerts/settings GET:/api/audit GET:/api/backup/disks
+    GET:/api/backup/suggestion
     GET:/api/backup/places GET:/api/box GET:/api/box/addresses GET:/api/box/report GET:/api/events
     GET:/api/history GET:/api/nearby GET:/api/password-operations GET:/api/recovery-kit
     GET:/api/update GET:/disks GET:/maintenance GET:/maintenance/move GET:/maintenance/repair

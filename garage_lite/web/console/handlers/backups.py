@@ -139,6 +139,7 @@ async def list_disks(ctx: RequestContext) -> web.StreamResponse:
                 {
                     "id": volume.id,
                     "name": volume.name,
+                    "disk": volume.disk,
                     "model": volume.model,
                     "kind": volume.kind,
                     "size": volume.size,

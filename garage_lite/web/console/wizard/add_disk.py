@@ -9,6 +9,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.privileged.protocol import Refused
+from garage_lite.web.console.handlers.unused_disks import backup_advice
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import (
     button,
@@ -59,6 +60,7 @@ async def _disks_page(
     )
     body = (
         f"<p>{escape(t('machine.disk_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
+        f"{await backup_advice(ctx)}"
         f"{form if tiles else notice(t('machine.disk_none'))}"
         f'<p><a href="/#/settings/system">{escape(t("machine.back"))}</a></p>'
     )

@@ -9,6 +9,7 @@ import { to } from "../router.js";
 import { bytes, inMinutes, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.js";
+import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];
 
@@ -68,6 +69,7 @@ function Protection({ isCluster }) {
   const needsKit = kit && kit !== "current" && (isCluster || (status && !status.lastGood));
   const link = html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`;
   return html`<${BackupSummary} status=${status} isCluster=${isCluster} />
+    ${status?.destinations.length === 0 && html`<${UnusedDisk} />`}
     ${needsKit && html`<${Notice} kind=${isCluster ? "warn" : ""} action=${link}>${t(`kit.${kit}`)}<//>`}`;
 }
 

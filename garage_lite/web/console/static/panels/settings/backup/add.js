@@ -42,8 +42,8 @@ export function useForce(lastError) {
   return [send, isOffered && html`<${Check} label=${t("destination.force")} hint=${t("destination.force_hint")} name="force" />`];
 }
 
-/** `added` gets the response of /api/backup/schedule. */
-export function AddDialog({ close, added }) {
+/** `added` gets the response of /api/backup/schedule. `suggested` names the disk that the owner has chosen. */
+export function AddDialog({ close, added, suggested }) {
   const result = useQuery(() => request("/api/backup/disks"), []);
   const [picked, setPicked] = useState(null);
   const [encrypt, setEncrypt] = useState(true);
@@ -51,8 +51,9 @@ export function AddDialog({ close, added }) {
   const [send, forceField] = useForce();
   const { volumes = [], disks = [] } = result.data ?? {};
   const obstacle = (volume) => (volume.holdsData ? "backup.holds_data" : volume.isCurrent && "destination.in_use");
-  // A disk that must be formatted is never preselected.
-  const chosen = picked ?? volumes.find((each) => !obstacle(each))?.id ?? FOLDER;
+  const onSuggested = volumes.filter((each) => each.disk === suggested && !obstacle(each)).sort((a, b) => b.size - a.size)[0];
+  // Any other disk that must be formatted is never preselected.
+  const chosen = picked ?? (onSuggested ?? disks.find(({ name }) => name === suggested))?.id ?? volumes.find((each) => !obstacle(each))?.id ?? FOLDER;
   const disk = disks.find(({ id }) => id === chosen);
   const submit = async ({ place, interval, allowSameDisk, force, ...fields }) => {
     const where = chosen === FOLDER ? { allowSameDisk: Boolean(allowSameDisk) } : chosen === SERVER ? {} : { [disk ? "disk" : "volume"]: chosen };

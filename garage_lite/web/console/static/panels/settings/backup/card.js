@@ -5,7 +5,7 @@ import { FormDialog, Password } from "../../../parts/dialog.js";
 import { Job, useJobs } from "../../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { reloadAfter } from "../../../parts/toasts.js";
-import { to } from "../../../router.js";
+import { parseRoute, to } from "../../../router.js";
 import { dateTime, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { AddDialog } from "./add.js";
@@ -17,7 +17,12 @@ export function Backup() {
   const result = useJobs(fetchStatus);
   const places = usePlaces(result.data);
   const { data: layout } = useQuery(() => read("GetClusterLayout"), []);
-  const [isAdding, setAdding] = useState(false);
+  const suggested = parseRoute().query.get("disk");
+  const [isAdding, setAdding] = useState(Boolean(suggested));
+  const closeAdding = () => {
+    if (suggested) history.replaceState(null, "", to("settings", "backups"));
+    setAdding(false);
+  };
   const [dialog, setDialog] = useState(null);
   const chosen = result.data?.destinations.find(({ destination }) => destination === dialog?.destination);
   const added = async ({ destination, sheet }) => {
@@ -36,7 +41,7 @@ export function Backup() {
       <div class=${destinations.length ? "stack transfer" : ""}>
         ${destinations.length > 0 && destinations.every(({ kind }) => kind === "folder") && html`<p class="hint">${t("destination.only_here")}</p>`}
         <div><button class="button" onClick=${() => setAdding(true)}>${t(destinations.length ? "destination.add" : "backup.set_up")}</button></div></div></div>`}<//>
-    ${isAdding && html`<${AddDialog} close=${() => setAdding(false)} added=${added} />`}
+    ${isAdding && html`<${AddDialog} suggested=${suggested} close=${closeAdding} added=${added} />`}
     ${ChosenDialog && html`<${ChosenDialog} entry=${chosen} title=${titleOf(chosen, places[chosen.destination])} dialog=${dialog}
       close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
 }
