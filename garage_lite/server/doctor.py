@@ -25,6 +25,7 @@ from garage_lite.core.block.markers import (
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import lost_key
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
+from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
 from garage_lite.core.disk.high_water import forget_marks, older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
@@ -138,13 +139,23 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     _check_modes(offline_node, result.findings)
     new_id = offline_node.entropy.token(16)
     with closing(_examine_metadata(offline_node, new_id, result.findings)) as found:
-        result.warnings = [*found.warnings, *_older_metadata(offline_node, found)]
-        check = partial(_check_contents, offline_node, result, found.lost_ranges())
+        paths = [each.path for each in offline_node.data_dirs]
+        directories = StoppedDirectories(offline_node.files, paths, found.get)
+        used = [each for each in offline_node.data_dirs if each.path in directories.to_read]
+        marked = [each.path for each in used if not each.read_only]
+        result.warnings = [*found.warnings, *_older_metadata(offline_node, found, marked)]
+        check = partial(_check_contents, offline_node, directories, result, found.lost_ranges())
         if with_repair:
+            if directories.missing and (found.losses or found.manifest.damage):
+                raise DataDirError(
+                    f"nothing was repaired: the blocks in {directories.missing[0]} are needed to"
+                    " rebuild the metadata. Mount its disk. If that is gone for good, remove it"
+                    " from data_dir"
+                )
             done = repair(found, check)
             result.repairs += done
             if found.losses and found.manifest.store_id == new_id:
-                _forget_old_store(offline_node)
+                _forget_old_store(offline_node, marked)
         else:
             check(found, None)
     losses = read_losses(offline_node.files, offline_node.metadata_dir)
@@ -160,9 +171,8 @@ def _examine_metadata(
     return examine(offline_node.files, directory, SUFFIX_BYTES, new_id, findings)
 
 
-def _forget_old_store(offline_node: OfflineNode) -> None:
+def _forget_old_store(offline_node: OfflineNode, paths: Sequence[str]) -> None:
     """Remove the marks, which would take a store with a rebuilt manifest for another one."""
-    paths = [each.path for each in offline_node.data_dirs if not each.read_only]
     try:
         forget_marks(offline_node.files, [offline_node.metadata_dir, *paths])
     except OSError as error:
@@ -171,11 +181,12 @@ def _forget_old_store(offline_node: OfflineNode) -> None:
         ) from error
 
 
-def _older_metadata(offline_node: OfflineNode, found: ExaminedStore) -> list[str]:
+def _older_metadata(
+    offline_node: OfflineNode, found: ExaminedStore, paths: Sequence[str]
+) -> list[str]:
     """Return why the node has run with newer metadata, if it has and no damage explains that."""
     if found.losses or found.manifest.damage:
         return []
-    paths = [each.path for each in offline_node.data_dirs if not each.read_only]
     position = (found.manifest.store_id, found.sequence)
     reason = older_metadata(offline_node.files, offline_node.metadata_dir, paths, position)
     return [reason] if reason else []
@@ -250,6 +261,7 @@ def _note_mode(files: Files, path: str, findings: Findings) -> None:
 
 def _check_contents(
     offline_node: OfflineNode,
+    directories: StoppedDirectories,
     result: DoctorResult,
     lost_ranges: Sequence[Range],
     found: ExaminedStore,
@@ -258,7 +270,7 @@ def _check_contents(
     """Check the blocks and the rows. With `new`, repair them and record what is lost."""
     findings = result.findings
     add: AddRows = (lambda rows: None) if new is None else new.add
-    blocks, packs = _check_blocks(offline_node, found, findings, add)
+    blocks, packs = _check_blocks(offline_node, directories, found, findings, add)
     offline_node.progress("Checking the rows")
     history, owner = _layout(found, findings), _state(found, "state/owner", findings)
     lookup = None if history is None else Lookup(history, Consistency.CONSISTENT)
@@ -281,7 +293,9 @@ def _check_contents(
     def place_of_block(block: BlockHash) -> BlockPresence:
         if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):
             return BlockPresence.ELSEWHERE
-        return _presence(found, blocks, packs, accepted, block, may_arrive)
+        presence = _presence(found, blocks, packs, accepted, block, may_arrive)
+        is_unknown = directories.missing and presence is not BlockPresence.CORRUPT
+        return BlockPresence.HERE if is_unknown else presence
 
     now_us = offline_node.clock.now_us()
     checked = check_rows(
@@ -359,9 +373,15 @@ def _is_marked_lost(found: ExaminedStore, block: BlockHash) -> bool:
 
 
 def _check_blocks(
-    offline_node: OfflineNode, found: ExaminedStore, findings: Findings, add: AddRows
+    offline_node: OfflineNode,
+    directories: StoppedDirectories,
+    found: ExaminedStore,
+    findings: Findings,
+    add: AddRows,
 ) -> tuple[BlockCheck, PackCheck]:
-    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings)
+    used = [each for each in offline_node.data_dirs if each.path in directories.to_read]
+    skipped = directories.paths(Presence.EMPTIED, Presence.REPLACED)
+    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings, skipped)
     remembered = _remembered(found, findings)
     node, is_single = _check_key(offline_node, found, findings)
     if node is not None and found.losses:
@@ -370,14 +390,17 @@ def _check_blocks(
             findings.damage(DERIVED_CHECK, found.directory, "the list of data directories is lost")
             remembered |= own
             add([(_state_row(_DIRECTORIES_STATE), encode_remembered(remembered))])
-    blocks.check_markers(remembered, node if is_single else None)
+    blocks.check_markers(remembered, node if is_single else None, directories.emptied_ids)
+    for path in directories.missing:
+        text = "its blocks were not checked, and no block is taken for lost while it is missing"
+        findings.damage("data directory", path, text)
 
     def report_progress(count: int) -> None:
         if count % 100 == 0:
             offline_node.progress(f"Checking block files: {count}")
 
     blocks.walk(offline_node.verify, report_progress)
-    packs = PackCheck(found, offline_node.data_dirs, partial(_is_referenced, found), findings)
+    packs = PackCheck(found, used, partial(_is_referenced, found), findings)
     packs.walk(offline_node.verify, lambda count: offline_node.progress(f"Checking packs: {count}"))
     if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
         findings.damage("row", found.directory, "there are block files, but all rows are missing")

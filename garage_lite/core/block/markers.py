@@ -207,6 +207,24 @@ def identify_directories(
     return decisions
 
 
+def directory_at(path: str, remembered: Mapping[bytes, KnownDirectory]) -> bytes | None:
+    """Return the id of the directory that the node last used at a path."""
+    return next((id for id, (at, made) in remembered.items() if at == path and made), None)
+
+
+def is_emptied(
+    path: str,
+    here: PathState,
+    remembered: Mapping[bytes, KnownDirectory],
+    emptied: Collection[bytes],
+) -> bool:
+    """Return whether a path stands for an emptied directory, whether or not that is there."""
+    if (id := readable_id(here.marker)) in remembered:
+        return id in emptied
+    is_offered = here.marker is not None and not here.marker.strip()
+    return not is_offered and directory_at(path, remembered) in emptied
+
+
 def _absent(
     directory: DataDirectory,
     here: PathState,
@@ -215,7 +233,7 @@ def _absent(
 ) -> IdentifiedDirectory | None:
     """Return the directory that was last at a path, if the path shows no other one."""
     path = directory.path
-    known = next((id for id, (at, made) in remembered.items() if at == path and made), None)
+    known = directory_at(path, remembered)
     if known is None:
         if here.failure is not None:
             raise DataDirError(here.failure)

@@ -363,6 +363,11 @@ class Disk:
         self._calls = ThreadPool(_CALL_THREADS, "disk-call")
 
 
+def stored_healths(stored: bytes | None) -> dict[str, DiskHealth]:
+    """Decode the value of STATES. Raises StorageFailed."""
+    return {id: DiskHealth.unpack(each) for id, each in (decode(stored, _TAG) if stored else ())}
+
+
 class Disks:
     """All disks of a node. Create it on the event loop."""
 

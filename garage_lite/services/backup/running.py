@@ -78,6 +78,8 @@ async def node_source(
                         "The node is still indexing its pack files. Try again when it has"
                         " finished; `garage-lite worker list` shows the progress."
                     ) from error
+                if isinstance(error, DiskUnavailable):
+                    raise
                 for directory in store.files.directories:
                     await run(directory.check_mounted)
                 return None

@@ -15,11 +15,12 @@ from typing import Any, Final, NamedTuple, Protocol
 from garage_lite import __version__
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_index import decode_location, location_row
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import open_directories
+from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
@@ -390,24 +391,31 @@ class _UnsavedState:
         self._changed[name] = value
 
 
-def _check_markers(host: Host, config: Config) -> None:
-    """Raise BackupFailed if opening the data directories would write a marker. The node would not
-    know that marker afterwards."""
-    for directory in config.data_dir:
+def _used_directories(host: Host, config: Config, rows: ExaminedStore) -> list[DataDirectory]:
+    """Return the data directories that have not been emptied. Raises BackupFailed if one is
+    missing, or if opening it would write a marker, which the node would not know afterwards."""
+    found = StoppedDirectories(host.files, [each.path for each in config.data_dir], rows.get)
+    if absent := found.paths(Presence.ABSENT):
+        raise BackupFailed(
+            f"{absent[0]} is missing, so the backup would be incomplete. Is its disk mounted?"
+        )
+    used = [each for each in config.data_dir if found.presence[each.path] is not Presence.EMPTIED]
+    for directory in used:
         if not (read_whole(host.files, f"{directory.path}/{MARKER_NAME}", KIB) or b"").strip():
             raise BackupFailed(
                 f"{directory.path} is not one of the node's data directories yet. Is its disk"
                 " mounted? If it is new, start the node first."
             )
+    return used
 
 
 def _stopped_history(
-    host: Host, config: Config, rows: ExaminedStore, run: InThread
+    host: Host, config: Config, used: Sequence[DataDirectory], rows: ExaminedStore, run: InThread
 ) -> tuple[NodeHistory, RecordLoss]:
     """This blocks. The losses include those that the node will record when it starts."""
     files, directory, now_ms = host.files, config.metadata_dir, host.clock.now_ms()
     losses = list(read_losses(files, directory, now_ms))
-    writable = [each.path for each in config.data_dir if not each.read_only]
+    writable = [each.path for each in used if not each.read_only]
     position = rows.manifest.store_id, rows.sequence
     older = older_metadata(files, directory, writable, position)
     if not ran_last(files, directory, position):
@@ -448,8 +456,8 @@ async def stopped_node(
             directory = f"{config.metadata_dir}/{METALOG}"
             if key is None or not host.files.exists(directory):
                 raise BackupFailed(f"There is no node to back up in {config.metadata_dir}.")
-            await run(_check_markers, host, config)
             metadata = await run(Metadata, host, directory, stack)
+            used = await run(_used_directories, host, config, metadata.rows)
         if metadata.damage:
             raise BackupFailed(
                 f"{metadata.damage[0]}. Run `garage-lite doctor`, or start the node and back up"
@@ -465,7 +473,7 @@ async def stopped_node(
 
         directories, _ = await open_directories(
             Disks(host.files, host.clock),
-            config.data_dir,
+            used,
             state,
             host.entropy,
             key.node.hex(),
@@ -488,7 +496,7 @@ async def stopped_node(
         async def read_blocks(wanted: Sequence[BlockHash]) -> list[StoredBlock | None]:
             return await run(lambda: list(map(read, wanted)))
 
-        history, record = await run(_stopped_history, host, config, metadata.rows, run)
+        history, record = await run(_stopped_history, host, config, used, metadata.rows, run)
         parts = NodeParts(host, config, key, hostname, console_directory, history, record)
         claimant = await run(claimant_of, host, config, key, metadata.rows.manifest.store_id)
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

@@ -11,6 +11,7 @@ guarded_files  the `Files` that keeps away from a missing or emptied disk
 space        the storage limit, and whether the node is short of space
 usage        the count of stored bytes for the storage limit
 locks        per-block locks, and leases for long reads
+stopped      which data directories of a stopped node are missing or emptied
 doctor       offline check of the data directories
 
 Only for data format 1, which has a single file for each block:

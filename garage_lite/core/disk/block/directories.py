@@ -27,6 +27,7 @@ from garage_lite.core.block.markers import (
     decode_remembered,
     encode_remembered,
     identify_directories,
+    is_emptied,
     mark_created,
     marker_id,
     marker_node,
@@ -73,7 +74,7 @@ DISK_JOBS: Final = "disk jobs"
 _MARKER_BYTES_MAX: Final = 4096
 _PROBE: Final = "probe"
 _OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
-_REMEMBERED = "data_directories"
+REMEMBERED: Final = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
 _WRITABLE: Final = MAY_TAKE_WRITES - {DiskState.READ_ONLY}
@@ -219,8 +220,6 @@ class BlockDirectory:
         self.keeps_partial_extents = files.keeps_partial_extents(self.path)
         if not self.read_only:
             self._try_writing(files)
-            if self._takes_packs:
-                self._raise_format(files)
         self.openings += 1
         self.disk.is_closed = self.is_emptied
         return True
@@ -229,6 +228,8 @@ class BlockDirectory:
         """A directory that refuses writes is still opened, for its blocks to be read."""
         try:
             _clean(files, self.path)
+            if self._takes_packs:  # Until then, older releases refuse the metadata's format.
+                self._raise_format(files)
         except OSError as error:
             if error.errno != errno.EROFS:
                 self.disk.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
@@ -273,7 +274,7 @@ async def open_directories(
     """
     files, survey = disks.files, survey or DirectorySurvey()
     wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
-    before = decode_remembered(state.get(_REMEMBERED))
+    before = decode_remembered(state.get(REMEMBERED))
     emptied = _emptied(disks, before)
     found = await _find(files, wanted, survey)
     new_id = partial(entropy.token, ID_BYTES)
@@ -286,12 +287,12 @@ async def open_directories(
     if any_removed(decisions, before, emptied):
         await state.set(BLOCKS_LOST, b"\x01")
     if now != before:
-        await state.set(_REMEMBERED, encode_remembered(now))
+        await state.set(REMEMBERED, encode_remembered(now))
     for each in decisions:
         if each.new:
             _with_advice(each.directory.path, "written to", partial(_create, files, each, node))
     if mark_created(now) != now:
-        await state.set(_REMEMBERED, encode_remembered(mark_created(now)))
+        await state.set(REMEMBERED, encode_remembered(mark_created(now)))
     placement = await _update_placement(decisions, emptied, state)
     directories = [BlockDirectory(disks, d.id, d.directory, reserve_bytes) for d in decisions]
     await asyncio.gather(*(_open_at_start(each, survey) for each in directories))
@@ -326,17 +327,13 @@ async def directories_in_use(
     disks: Disks, wanted: Sequence[DataDirectory], state: SmallState, survey: DirectorySurvey
 ) -> list[DataDirectory]:
     """Return the configured directories that can be read and are not emptied."""
-    emptied = _emptied(disks, remembered := decode_remembered(state.get(_REMEMBERED)))
-    unneeded = {remembered[id].path for id in emptied}
-
-    def is_used(path: str, here: PathState) -> bool:
-        id = readable_id(here.marker)
-        if id in remembered:
-            return id not in emptied
-        return here.failure is None and path.rstrip("/") not in unneeded
-
+    emptied = _emptied(disks, remembered := decode_remembered(state.get(REMEMBERED)))
     found = await _find(disks.files, wanted, survey)
-    return [each for each, here in zip(wanted, found, strict=True) if is_used(each.path, here)]
+    return [
+        each
+        for each, here in zip(wanted, found, strict=True)
+        if here.failure is None and not is_emptied(each.path.rstrip("/"), here, remembered, emptied)
+    ]
 
 
 async def _open_at_start(directory: BlockDirectory, survey: DirectorySurvey) -> None:
@@ -377,7 +374,7 @@ async def forget_placement(state: SmallState) -> None:
 
 async def forget_directories(state: SmallState) -> None:
     """Make the next `open_directories` treat every directory as new, for a restore."""
-    await state.set(_REMEMBERED, None)
+    await state.set(REMEMBERED, None)
     await state.set(STATES, None)
     await state.set(DISK_JOBS, None)
     await forget_placement(state)
@@ -385,7 +382,7 @@ async def forget_directories(state: SmallState) -> None:
 
 def knows_directories(state: SmallState) -> bool:
     """Return whether this metadata has ever been used with a data directory."""
-    return state.get(_REMEMBERED) is not None
+    return state.get(REMEMBERED) is not None
 
 
 def is_unused(files: Files, path: str) -> bool:
@@ -426,7 +423,7 @@ def reclaim_directories(
 
     Return their paths. Raises DataDirError.
     """
-    paths = remarked_directories(files, wanted, decode_remembered(state.get(_REMEMBERED)), node)
+    paths = remarked_directories(files, wanted, decode_remembered(state.get(REMEMBERED)), node)
     for path in paths:
         _with_advice(path, "written to", partial(replace_whole, files, path, MARKER_NAME, b""))
     return paths

@@ -8,8 +8,9 @@ module knows nothing of objects. `core/disk/pack/doctor.py` checks the packs.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 import zstandard
@@ -55,14 +56,16 @@ class BlockCheck:
     """An offline checker for the block files of some data directories."""
 
     def __init__(
-        self, files: Files, directories: Sequence[DataDirectory], findings: Findings
+        self,
+        files: Files,
+        directories: Sequence[DataDirectory],
+        findings: Findings,
+        skipped: Collection[str] = (),
     ) -> None:
+        """Of the `skipped` paths, only the markers are read."""
         self._files = files
-        self._paths = [directory.path.rstrip("/") or "/" for directory in directories]
-        self._wanted = [
-            DataDirectory(path, each.capacity, each.read_only)
-            for path, each in zip(self._paths, directories, strict=True)
-        ]
+        self._wanted = [replace(each, path=each.path.rstrip("/") or "/") for each in directories]
+        self._paths = [d.path.rstrip("/") or "/" for d in directories if d.path not in skipped]
         self._findings = findings
         self._decompressor = zstandard.ZstdDecompressor()
         self.corrupt: dict[str, BlockHash] = {}
@@ -71,7 +74,10 @@ class BlockCheck:
         self.verified_bytes = 0
 
     def check_markers(
-        self, remembered: Mapping[bytes, KnownDirectory], single_node: NodeId | None = None
+        self,
+        remembered: Mapping[bytes, KnownDirectory],
+        single_node: NodeId | None = None,
+        emptied: Collection[bytes] = (),
     ) -> None:
         """Check that each directory is the one that this node has on record.
 
@@ -80,17 +86,21 @@ class BlockCheck:
         try:
             taken = []
             if single_node is not None:
-                taken = remarked_directories(
-                    self._files, self._wanted, remembered, single_node.hex()
-                )
+                used = [each for each in self._wanted if each.path in self._paths]
+                taken = remarked_directories(self._files, used, remembered, single_node.hex())
             for path in taken:
                 self._findings.note("data directory", path, "the node takes it over when it starts")
             found = [
-                PathState(True, "") if p in taken else self._read_marker(p) for p in self._paths
+                PathState(True, "") if each.path in taken else self._read_marker(each.path)
+                for each in self._wanted
             ]
-            for each in identify_directories(self._wanted, found, remembered, _distinct_ids()):
-                if each.absence is not None:
-                    raise DataDirError(each.absence)
+            new_id = _distinct_ids()
+            for each in identify_directories(self._wanted, found, remembered, new_id, emptied):
+                if each.id in emptied:
+                    text = "it has been emptied, and the node no longer uses it"
+                    self._findings.note("data directory", each.directory.path, text)
+                elif each.absence is not None:
+                    self._findings.damage("data directory", each.directory.path, each.absence)
         except DataDirError as error:
             self._findings.damage("data directory", ", ".join(self._paths), error.message)
 
@@ -108,7 +118,7 @@ class BlockCheck:
         try:
             return read_marker(self._files, path)
         except OSError as error:
-            raise DataDirError(f"{path}/{MARKER_NAME} can't be read: {error}") from error
+            return PathState(False, None, f"{path}/{MARKER_NAME} can't be read: {error}")
 
     def has(self, block: BlockHash) -> bool:
         """Return whether the block has a file that was not found corrupt."""
