@@ -46,6 +46,7 @@ from garage_lite.core.cluster.table.single_node import SingleNodeTables
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.directories import directories_in_use, reclaim_directories
+from garage_lite.core.disk.block.guarded_files import MetadataFiles
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.block.survey import DirectorySurvey
@@ -612,7 +613,7 @@ async def _open_metadata(
         may_be_read_only=True,
     )
     refuse_unfinished_restore(platform.files, config.metadata_dir)
-    files, directory = MonitoredFiles(disks, only=disk), f"{config.metadata_dir}/{METALOG}"
+    files, directory = MetadataFiles(disks, only=disk), f"{config.metadata_dir}/{METALOG}"
     return await MetadataStore.open(files, directory, platform.clock, platform.entropy, options)
 
 

@@ -12,7 +12,9 @@ import os
 from typing import Final
 
 from garage_lite.config.secret_files import write_secret
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
+from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.errors import DataDirError, InvalidName
 from garage_lite.core.store.catalog.names import check_bucket_name
 
@@ -53,6 +55,7 @@ def prepare_volume(directory: str) -> str:
     _require_access(directory)
     path = os.path.join(directory, CONFIG_NAME)
     if not os.path.exists(path):
+        require_mounted(LocalFiles(), directory)
         metadata_dir, data_dir = (
             json.dumps(os.path.join(directory, name), ensure_ascii=False) for name in _OWN_NAMES[1:]
         )

@@ -140,7 +140,8 @@ def examine_node(offline_node: OfflineNode, with_repair: bool) -> DoctorResult:
     new_id = offline_node.entropy.token(16)
     with closing(_examine_metadata(offline_node, new_id, result.findings)) as found:
         paths = [each.path for each in offline_node.data_dirs]
-        directories = StoppedDirectories(offline_node.files, paths, found.get)
+        node, _ = _check_key(offline_node, found, Findings())
+        directories = StoppedDirectories(offline_node.files, paths, found.get, node)
         used = [each for each in offline_node.data_dirs if each.path in directories.to_read]
         marked = [each.path for each in used if not each.read_only]
         result.warnings = [*found.warnings, *_older_metadata(offline_node, found, marked)]
@@ -306,17 +307,7 @@ def _check_contents(
         findings.damage(LAYOUT_CHECK, found.directory, text)
     result.lost = _describe_losses(found, lost_ranges, checked)
     result.unreadable, result.unreadable_count = checked.unreadable, checked.unreadable_count
-    result.facts = {
-        "storeId": found.manifest.store_id.hex(),
-        "sequence": found.sequence,
-        "segments": len(found.manifest.sstables),
-        "rows": dict(checked.rows),
-        "blockFiles": blocks.counted + packs.counted,
-        "packFiles": packs.files,
-        "packedBlocks": packs.counted,
-        "verifiedBytes": blocks.verified_bytes + packs.verified_bytes,
-        "newestStamp": checked.newest_stamp,
-    }
+    result.facts = _facts(found, blocks, packs, checked)
     if new is None:
         return
     offline_node.progress("Repairing")
@@ -331,6 +322,22 @@ def _check_contents(
     new.replace_all_lost = not (result.lost or has_peers)
     new.flush()
     _record_loss(offline_node, found, result, is_rebuilt=new.replace_all_lost)
+
+
+def _facts(
+    found: ExaminedStore, blocks: BlockCheck, packs: PackCheck, checked: RowCheckResult
+) -> dict[str, Any]:
+    return {
+        "storeId": found.manifest.store_id.hex(),
+        "sequence": found.sequence,
+        "segments": len(found.manifest.sstables),
+        "rows": dict(checked.rows),
+        "blockFiles": blocks.counted + packs.counted,
+        "packFiles": packs.files,
+        "packedBlocks": packs.counted,
+        "verifiedBytes": blocks.verified_bytes + packs.verified_bytes,
+        "newestStamp": checked.newest_stamp,
+    }
 
 
 def _lag_rule(lookup: Lookup | None, owner: bytes | None) -> MayLag:

@@ -1,27 +1,37 @@
 """A node that starts or runs without one of its data disks, or with a read-only one."""
 
 import contextlib
+import errno
 import os
 import shutil
+from pathlib import Path
 
 import pytest
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import BlockName, StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, POSITION_NAME, marker_text
 from garage_lite.core.disk.block.directories import BLOCKS_LOST
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.writes import PackWrite
-from garage_lite.core.errors import BlockMissing, DataDirError, NodeError
-from garage_lite.core.health.disks import DiskEvent, DiskState
+from garage_lite.core.errors import (
+    BlockMissing,
+    DataDirError,
+    DiskUnavailable,
+    NodeError,
+    StorageFailed,
+    Unavailable,
+)
+from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.workers.registry import Workers
 from garage_lite.node import Platform, running_node
+from garage_lite.server import read_only
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.core.blocks_on_disk import allow_freeing, named, noise
+from tests.core.blocks_on_disk import allow_freeing, damage, named, noise
 from tests.core.pack_world import compact_once
 from tests.disks.faulty_files import FaultyFiles
 from tests.node_settings import settings
@@ -38,10 +48,10 @@ class Box:
         self.first, self.second = (self.files.disk(root / name) for name in ("first", "second"))
 
     @contextlib.asynccontextmanager
-    async def running(self, names=("first", "second"), survey=None):
+    async def running(self, names=("first", "second"), survey=None, **more):
         listed = [{"path": f"{self.root}/{name}", "capacity": "1G"} for name in names]
-        config = from_table(settings(self.root, data_dir=listed), None, GlobalFlags())
-        self.files.make_directory(config.metadata_dir)
+        config = from_table(settings(self.root, data_dir=listed, **more), None, GlobalFlags())
+        LocalFiles().make_directory(config.metadata_dir)
         survey = survey or DirectorySurvey()
         platform = Platform(self.files, SystemClock(), SystemEntropy(), survey=survey)
         async with running_node(config, key_from_seed(b"k" * 32), platform, 256 * KIB) as node:
@@ -75,6 +85,10 @@ class Box:
                 await ask(named(content))
             assert not isinstance(raised.value, BlockMissing)
         assert self.node.state.get(BLOCKS_LOST) is None and not self.node.losses.open
+
+    async def is_working(self, role):
+        await self.node.disks.examine()
+        return all(d.state is DiskState.WORKING for d in self.node.disks if d.role is role)
 
     def contents(self, name="second"):
         return {p: p.is_file() and p.read_bytes() for p in (self.root / name).rglob("*")}
@@ -113,7 +127,8 @@ async def test_a_node_starts_without_an_added_disk_and_uses_it_when_it_returns(b
     before = box.contents()
     async with box.running(survey=survey) as store:
         expected = DiskState.NOT_RESPONDING if fault == "hung" else DiskState.MISSING
-        assert box.directory().disk.state is expected and store.writes_packs
+        assert box.directory().disk.state is expected
+        assert store.writes_packs and not store.has_single_files
         await store.put_batch([(named(LATER), [LATER])], compress=False)
         await box.assert_stored(FIRST, LATER)
         await box.assert_unavailable(SECOND)
@@ -250,3 +265,63 @@ async def test_an_emptied_disk_is_neither_needed_nor_used_until_it_is_made_new(b
         assert box.node.state.get(BLOCKS_LOST) is None
         await box.put(LATER, "second")
         await box.assert_stored(FIRST, LATER)
+
+
+async def test_a_missing_disk_may_have_single_files_until_it_is_seen_without(box):
+    damage(Path(BlockName(named(b"old")).path_in(box.second.path)), b"old")
+    async with box.running():
+        pass
+    box.unmount()
+    async with box.running() as store:
+        with pytest.raises(DiskUnavailable):
+            store.has(named(b"old"))
+        box.mount()
+        await box.catch_up()
+        await box.assert_stored(b"old")
+
+
+async def test_a_disk_whose_packs_cannot_be_listed_does_not_stop_the_start(box, monkeypatch):
+    def names(self, directory, names=LocalFiles.names):
+        if directory.endswith("second/packs"):
+            raise OSError(errno.EIO, "Input/output error")
+        return names(self, directory)
+
+    monkeypatch.setattr(LocalFiles, "names", names)
+    async with box.running():
+        assert box.directory().disk.health.evidence.reason == "Input/output error"
+        await box.assert_stored(FIRST)
+        await box.assert_unavailable(SECOND)
+
+
+async def test_no_snapshot_is_written_where_a_missing_disk_belongs(box):
+    box.unmount()
+    async with box.running(metadata_snapshots_dir=f"{box.second.path}/snapshots"):
+        with pytest.raises(StorageFailed, match="its disk is missing"):
+            await box.node.metadata.snapshot("early")
+        assert box.contents() == {}
+        box.mount()
+        await box.catch_up()
+        assert await box.node.metadata.snapshot("late") == f"{box.second.path}/snapshots/late"
+
+
+async def test_read_only_metadata_is_served_only_by_a_single_node(box, monkeypatch):
+    meta, restarts = box.files.disk(box.root / "meta"), []
+    meta.is_read_only = True
+    with pytest.raises(DataDirError, match="only a single node can start"):
+        async with box.running():
+            pass
+    meta.recover()
+    async with box.running():
+        await box.node.layout.use_single_node(1 << 30)
+    (box.root / "meta/metalog/manifest.copy").unlink()
+    meta.is_read_only, before = True, box.contents("meta")
+    monkeypatch.setattr(read_only, "RECHECK_SECONDS", 0)
+    async with box.running():
+        await box.assert_stored(FIRST, SECOND)
+        with pytest.raises(Unavailable, match="read-only file system"):
+            await box.node.buckets.create(global_alias="photos")
+        assert box.contents("meta") == before
+        meta.recover()
+        await until_async(lambda: box.is_working(DiskRole.METADATA))
+        await read_only.restart_when_writable(box.node, lambda: restarts.append(True))
+    assert restarts

@@ -6,10 +6,11 @@ is written together with other rows, so it rarely costs a write of its own.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import ClockInsane
+from garage_lite.core.errors import ClockInsane, Unavailable
 from garage_lite.core.hlc import HybridClock
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
@@ -76,7 +77,9 @@ class Timestamps:
         if newest and newest != self._bound:
             self._bound = newest
             now_ms = self._clock.now_ms()
-            await self._replica.apply([_bound_row(newest)], now_ms, None, True, control=True)
+            # A store that takes no writes keeps its bound, which covers all that it has stored.
+            with suppress(Unavailable):
+                await self._replica.apply([_bound_row(newest)], now_ms, None, True, control=True)
 
 
 def _bound_row(bound: int) -> Update:

@@ -36,6 +36,7 @@ from garage_lite.core.block.markers import (
     remember,
     with_packs,
 )
+from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
 from garage_lite.core.block.space import SHORT_INODES, is_low
 from garage_lite.core.disk.block.survey import DirectorySurvey
@@ -46,6 +47,7 @@ from garage_lite.core.disk.fs.atomic import (
     write_and_rename,
 )
 from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.monitor import (
     DISK_MISSING,
     NO_SPACE_ERRNOS,
@@ -100,8 +102,9 @@ class BlockDirectory:
         self.keeps_partial_extents = False
         self.openings = 0
         """How often the directory has been opened. What is cached about it ends with each time."""
+        self.takes_packs = False
+        """Whether opening the directory also does what `allow_packs` does."""
         self._reserve = reserve
-        self._takes_packs = False
         self._marker = f"{directory.path}/{MARKER_NAME}"
         self.files = MonitoredFiles(disks)
         self._unmonitored = disks.files
@@ -180,12 +183,9 @@ class BlockDirectory:
             raise self.full_error()
 
     def allow_packs(self) -> None:
-        """Raise the marker's format durably, now or when the disk returns. Raises OSError."""
-        self._takes_packs = True
+        """Raise the marker's format durably, unless the disk is missing. Raises OSError."""
         if self.has_own_marker():
             self._raise_format(self.files)
-        else:
-            self.disk.is_closed = True
 
     def create_file(self, name: str) -> None:
         """Create an empty file beside the marker. Raises OSError."""
@@ -216,6 +216,8 @@ class BlockDirectory:
         if readable_id(text) != self.id:
             self.disk.note(DiskEvent.VANISHED, DISK_MISSING if text is None else _OTHER_DISK)
             return False
+        if f"{FOLDER}/" in files.names(self.path):
+            files.names(f"{self.path}/{FOLDER}")  # No pack is found without this list.
         self.reserve_bytes = self.disk.reserve_bytes = _reserve(files, self.path, self._reserve)
         self.keeps_partial_extents = files.keeps_partial_extents(self.path)
         if not self.read_only:
@@ -228,7 +230,7 @@ class BlockDirectory:
         """A directory that refuses writes is still opened, for its blocks to be read."""
         try:
             _clean(files, self.path)
-            if self._takes_packs:  # Until then, older releases refuse the metadata's format.
+            if self.takes_packs:  # Until then, older releases refuse the metadata's format.
                 self._raise_format(files)
         except OSError as error:
             if error.errno != errno.EROFS:
@@ -283,6 +285,9 @@ async def open_directories(
     absent = [each.absence for each in needed if each.directory.path not in survey.hung]
     if absent and all(absent) and len(absent) == len(needed):
         raise DataDirError(str(absent[0]))
+    for each, here in zip(decisions, found, strict=True):
+        if each.new and here.marker is None:
+            require_mounted(files, each.directory.path)
     now = remember(decisions, before)
     if any_removed(decisions, before, emptied):
         await state.set(BLOCKS_LOST, b"\x01")

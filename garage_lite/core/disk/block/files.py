@@ -11,8 +11,9 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from concurrent.futures import Executor
+from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from garage_lite.core.block.format import folder_path
 from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
@@ -22,6 +23,7 @@ from garage_lite.core.disk.block.file_io import SingleFileIo, UnsyncedChange
 from garage_lite.core.disk.block.jobs import DiskJobs, not_responding, storage_error
 from garage_lite.core.disk.block.locks import BlockLocks
 from garage_lite.core.disk.block.usage import FOLDERS
+from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
@@ -36,6 +38,8 @@ from garage_lite.core.ports import Files
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
+
+_WITHOUT_FILES: Final = "directories without single files"
 
 
 class SingleFiles:
@@ -54,6 +58,25 @@ class SingleFiles:
             each: DirectorySyncs(context.io.files, context.writers_of(each), context.jobs_of(each))
             for each in context.io.directories.values()
         }
+
+    async def look(self, state: SmallState, writes_packs: bool) -> bool:
+        """Return whether a data directory may have single files.
+
+        `state` remembers those that have none, for the time in which their disks are missing.
+        """
+        context, stored = self._context, state.get(_WITHOUT_FILES) or b""
+        directories, clean = context.io.used_directories, []
+        for each in directories:
+            has_none = each.id.hex().encode() in stored.split()
+            with suppress(DiskUnavailable):
+                has_some = await context.read(partial(self.io.has_folders, each), each)
+                has_none = not has_some if context.is_available(each) else has_none
+            if has_none:
+                clean.append(each.id.hex().encode())
+        if writes_packs and len(directories) > 1 and (text := b" ".join(sorted(clean))) != stored:
+            with suppress(NodeError):  # The health checks report that. The next start tries again.
+                await state.set(_WITHOUT_FILES, text)
+        return len(clean) < len(directories)
 
     def has(self, block: BlockHash) -> bool:
         """Return whether a file of this block exists and no read of it has failed."""
@@ -185,16 +208,6 @@ class SingleFiles:
                     what = f"block {block.hex()} was not deleted"
                     await self.sync_changes(await context.write(job, what, directory))
         context.counts.deleted += present
-
-    async def has_folders(self) -> bool:
-        """Return whether an open directory has folders for single files, or may have some."""
-        for directory in self._context.io.used_directories:
-            try:
-                if await self._context.look(partial(self.io.has_folders, directory), directory):
-                    return True
-            except DiskUnavailable:
-                return True
-        return False
 
     async def recount(self) -> AsyncIterator[None]:
         """Measure all files again, yielding after each short step."""

@@ -15,9 +15,11 @@ from collections.abc import Sequence
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.fs.mount_points import unmounted_point
 from garage_lite.core.disk.monitor import DISK_MISSING, Disk, Disks
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.ports import File, OpenMode
+from garage_lite.core.health.disks import DiskState
+from garage_lite.core.ports import File, Files, OpenMode
 
 
 class GuardedFiles(MonitoredFiles):
@@ -69,3 +71,28 @@ class GuardedFiles(MonitoredFiles):
         if not self._directories[disk].has_own_marker():
             raise OSError(errno.ENODEV, DISK_MISSING, path)
         return disk
+
+
+class MetadataFiles(MonitoredFiles):
+    """The `Files` of the metadata store, whose snapshots may be on another disk."""
+
+    def make_directory(self, path: str) -> None:
+        """Raises OSError in an empty mount point, and where a missing disk's directory was."""
+        if self.disk_of(path) is not None:
+            return super().make_directory(path)
+        files = self._disks.files
+        existing = _nearest_existing(files, path)
+        missing = (each.path for each in self._disks if each.state is DiskState.MISSING)
+        is_beside_missing = existing in (_nearest_existing(files, each) for each in missing)
+        if is_beside_missing or unmounted_point(files, path):
+            raise OSError(errno.ENODEV, DISK_MISSING, path)
+        if existing in ("/", path):
+            return files.make_directory(path)
+        parent = existing.rpartition("/")[0]
+        return files.make_directory_beside(existing, path[len(parent) + 1 :])
+
+
+def _nearest_existing(files: Files, path: str) -> str:
+    while path != "/" and not files.exists(path):
+        path = path.rpartition("/")[0] or "/"
+    return path

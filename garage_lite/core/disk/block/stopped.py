@@ -37,13 +37,19 @@ class StoppedDirectories:
     """What the metadata knows of the data directories. Damaged rows count as missing."""
 
     def __init__(
-        self, files: Files, paths: Iterable[str], get_row: Callable[[bytes], bytes | None]
+        self,
+        files: Files,
+        paths: Iterable[str],
+        get_row: Callable[[bytes], bytes | None],
+        node: bytes | None = None,
     ) -> None:
+        """`node` is the id in the node's key. It may differ from the owner of a snapshot."""
+
         def state(name: str) -> bytes | None:
             return get_row(local_row(Table.NODE, f"state/{name}".encode())) or None
 
         self._remembered: dict[bytes, KnownDirectory] = {}
-        self._owner = ""
+        self._owner, self._node = "", node and node.hex()
         self.emptied_ids: set[bytes] = set()
         with suppress(StorageFailed, ValueError, TypeError):  # The doctor reports the damage.
             self._remembered = decode_remembered(state(REMEMBERED))
@@ -65,15 +71,15 @@ class StoppedDirectories:
         if here.marker is None:
             return Presence.ABSENT
         is_known = (id := readable_id(here.marker)) is None or id in self._remembered
-        is_own = is_known or self._owner in ("", marker_node(here.marker))
-        return Presence.PRESENT if is_own else Presence.REPLACED
+        is_own = not self._owner or marker_node(here.marker) in (self._owner, self._node)
+        return Presence.PRESENT if is_known or is_own else Presence.REPLACED
 
     def paths(self, *wanted: Presence) -> list[str]:
         return [path for path, presence in self.presence.items() if presence in wanted]
 
     @property
     def to_read(self) -> list[str]:
-        """The paths in which blocks may be looked for. One may have lost only its marker."""
+        """The paths with files of this node. An absent one may lack only its marker."""
         return self.paths(Presence.PRESENT, Presence.ABSENT)
 
     @property

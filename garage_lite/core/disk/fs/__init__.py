@@ -9,5 +9,6 @@ node's storage formats.
     lock           locks on a metadata directory and an export folder
     bad_sectors    reading files that have unreadable pages
     mounts         mounted file systems and their disks
+    mount_points   whether the disk that a path belongs to is mounted
     interfaces     the machine's IP addresses and default gateway
 """

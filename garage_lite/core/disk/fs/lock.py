@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.text.coded import coded
 
@@ -21,11 +23,16 @@ def locked(directory: str, *, to_write: bool = True, to_serve: bool = False) -> 
     """Lock the directory for this process. The kernel releases the lock when the process exits.
 
     Raises DataDirError if another process holds the lock, or the directory can't be written or
-    locked. With `to_write=False`, a read-only file system is accepted without a lock, because no
+    locked, or would be new in an empty mount point.
+
+    With `to_write=False`, a read-only file system is accepted without a lock, because no
     other process can modify it either. With `to_serve`, it is accepted if an earlier node has left
     its lock file.
     """
     path = Path(directory) / "lock"
+    files = LocalFiles()
+    if not any(files.exists(f"{directory}/{name}") for name in ("lock", "metalog")):
+        require_mounted(files, directory)
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         file = path.open("a")

@@ -34,7 +34,7 @@ class ReadOnlyBlocks:
     def __init__(self, files: Files, directories: Sequence[str], get_row: GetRow) -> None:
         self._files = files
         self._stopped = StoppedDirectories(files, directories, get_row)
-        self._directories = self._stopped.to_read
+        self._directories = self._stopped.paths(*set(Presence) - {Presence.EMPTIED})
         self._packs = StoppedPacks(files, self._directories, get_row)
 
     def unusable_directories(self) -> list[str]:

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import errno
 import logging
-from collections.abc import AsyncIterator, Container, Sequence
-from contextlib import closing
+from collections.abc import AsyncIterator, Callable, Container, Sequence
+from contextlib import closing, suppress
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.block.pack_format import FOLDER, PackRecord
 from garage_lite.core.block.pack_index import PackState
@@ -34,12 +34,14 @@ from garage_lite.core.disk.pack.index import (
     set_state,
 )
 from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
-from garage_lite.core.errors import DamagedRow, StorageFailed
+from garage_lite.core.errors import DamagedRow, DiskUnavailable, StorageFailed
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.schema import Change
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 STEP_BYTES: Final = 16 * MIB
 
@@ -64,7 +66,7 @@ class PackRescan:
         """Packs that are being moved to another directory, and must stay as they are."""
         self._io = io
         self._index = index
-        self._run = context.read
+        self._context = context
         self._missing: list[bytes] = []
         self._resetting: list[bytes] = []
         self._compared: dict[BlockDirectory, int] = {}
@@ -76,7 +78,7 @@ class PackRescan:
         return [
             each
             for each in self._io.directories
-            if each.openings != self._compared.get(each) and each.is_available
+            if each.openings != self._compared.get(each) and self._context.is_available(each)
         ]
 
     def protects(self, pack: bytes) -> bool:
@@ -94,8 +96,9 @@ class PackRescan:
 
     async def compare(self, open_packs: Container[bytes] = ()) -> None:
         """Find the packs to scan, and those that are missing, apart from `open_packs`."""
-        seen = {each: each.openings for each in self._io.directories if each.is_available}
-        packs = await self.all_packs()
+        seen = {each: each.openings for each in self._io.directories}
+        listed = await self._list()
+        packs = set().union(*listed.values())
         found = {pack: 0 for pack in sorted(packs) if pack not in open_packs}
         missing = []
         try:
@@ -110,19 +113,22 @@ class PackRescan:
             self._index.is_damaged = True
         self.waiting = found | self.waiting
         self.unreadable.difference_update(found)
-        self._compared |= seen
-        self._missing = [] if self._absent() else missing
+        self._compared |= {each: seen[each] for each in listed}
+        is_complete = all(each in listed for each in self._io.used_directories)
+        self._missing = missing if is_complete else []
 
     async def all_packs(self) -> set[bytes]:
         """Return the packs in the directories that are available."""
-        found: set[bytes] = set()
-        for directory in self._io.directories:
-            if directory.is_available:
-                found.update(await self._run(partial(self._io.packs_in, directory), directory))
-        return found
+        return set().union(*(await self._list()).values())
 
-    def _absent(self) -> list[BlockDirectory]:
-        return [each for each in self._io.directories if not (each.is_available or each.is_emptied)]
+    async def _list(self) -> dict[BlockDirectory, list[bytes]]:
+        listed = {}
+        for each in self._io.used_directories:
+            with suppress(DiskUnavailable):
+                packs = await self._context.read(partial(self._io.packs_in, each), each)
+                if each.is_available:
+                    listed[each] = packs
+        return listed
 
     def scan_again(self, packs: Sequence[bytes]) -> None:
         """Scan whole packs, which must not be open, because the index may have lost rows."""
@@ -141,12 +147,9 @@ class PackRescan:
                 async for scanned in self._scan(pack):
                     yield scanned
             except StorageFailed:
-                if not (absent := self._absent()):
+                if self._context.is_available(directory := self._io.directory_of(pack)):
                     raise
-                for directory in absent:  # The pack is found again when they have returned.
-                    self._compared.pop(directory, None)
-                if pack in await self.all_packs():
-                    raise
+                self._compared.pop(directory, None)  # The pack is found again when it returns.
             del self.waiting[pack]
         while self._missing:
             now_us = self._index.clock.now_us()
@@ -154,15 +157,16 @@ class PackRescan:
             await self._index.write([request_compaction(pack, now_us) for pack in packs])
             del self._missing[-ROWS_MAX:]
 
+    async def _run(self, pack: bytes, job: Callable[[bytes, int], T], offset: int) -> T:
+        return await self._context.read(partial(job, pack, offset), self._io.directory_of(pack))
+
     async def _scan(self, pack: bytes) -> AsyncIterator[int]:
         offset = good_end = self.waiting[pack]
         doubtful: list[PackRecord] = []
         """Corrupt records after the last good one. They are a torn tail unless one follows."""
         is_last = False
         while not is_last:
-            step = await self._run(
-                partial(self._read_step, pack, offset), self._io.directory_of(pack)
-            )
+            step = await self._run(pack, self._read_step, offset)
             found: list[PackRecord] = []
             for record in step.records:
                 doubtful.append(record)
@@ -197,14 +201,13 @@ class PackRescan:
         except DamagedRow:
             self.unreadable.add(pack)
             return
-        job = partial(self._cut_tail, pack, allocated_bytes(good_end))
-        size = await self._run(job, self._io.directory_of(pack))
+        size = await self._run(pack, self._cut_tail, allocated_bytes(good_end))
         await self._index.write(seal(pack, size, self._index.clock.now_us()))
 
     def _cut_tail(self, pack: bytes, end: int) -> int:
         size = self._io.size(pack) or 0
         if not size:
-            self._check_mounted()
+            self._io.directory_of(pack).check_mounted()
         if size <= end or not self._io.directory_of(pack).writable:
             return size
         try:
@@ -232,7 +235,7 @@ class PackRescan:
                     if end - offset >= STEP_BYTES or len(records) >= ROWS_MAX:
                         return _Step(records, end, False, is_unreadable)
         except FileNotFoundError:
-            self._check_mounted()  # otherwise compaction removes its rows
+            directory.check_mounted()  # otherwise compaction removes its rows
         except OSError:
             directory.check_mounted()
             is_unreadable = True
@@ -247,7 +250,3 @@ class PackRescan:
         except OSError as error:
             if error.errno != errno.EROFS:
                 raise
-
-    def _check_mounted(self) -> None:
-        for directory in self._io.directories:
-            directory.check_mounted()

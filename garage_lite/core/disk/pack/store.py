@@ -170,16 +170,15 @@ class PackedBlocks:
         Raises DiskFull or StorageFailed, after which single files are still written.
         """
         for directory in self.directories:
-            if not directory.read_only:
-                await self.context.write(
-                    directory.allow_packs, f"{directory.path} was not upgraded", directory
-                )
-        await self.look_for_single_files()
+            directory.takes_packs = not directory.read_only  # in case it is opened later
+            if directory.takes_packs and self.context.is_available(directory):
+                what = f"{directory.path} was not upgraded"
+                await self.context.write(directory.allow_packs, what, directory)
         self.writes_packs = True
-        self.single_files.may_exist = self.has_single_files
+        await self.look_for_single_files()
 
     async def look_for_single_files(self) -> None:
-        self.has_single_files = await self.single_files.has_folders()
+        self.has_single_files = await self.single_files.look(self._state, self.writes_packs)
         self.single_files.may_exist = self.has_single_files or not self.writes_packs
 
     @property
