@@ -9,6 +9,7 @@ import random
 import pytest
 
 from garage_lite.core.errors import BlockCorrupt, DataDirError, DiskFull, StorageFailed
+from garage_lite.core.health.disks import DiskState
 from tests.core.block_world import CONTENTS, ONE, TWO, World, check, heard
 from tests.core.blocks_on_disk import named
 from tests.sim.harness.loop import run
@@ -113,7 +114,7 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         nth += 5 if forever else 2
     assert tried > 50
     # In the other runs, the result of the failed call was also available another way.
-    assert refused > tried // 2
+    assert refused > tried // 3
 
 
 def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
@@ -129,7 +130,7 @@ def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
         return "stored"
 
     for call in ("write", "sync", "close", "rename", "sync_directory", "make_directory"):
-        assert run(one(call, errno.EIO)) == "StorageFailed", call
+        assert run(one(call, errno.EIO)) == "DiskUnavailable", call
         assert run(one(call, errno.ENOSPC)) == "DiskFull", call
         assert run(one(call, errno.EDQUOT)) == "DiskFull", call
 
@@ -150,22 +151,21 @@ def test_a_disk_that_fills_up_refuses_and_stays_whole() -> None:
     assert refusals[0] and not refusals[-1]
 
 
-def test_a_directory_whose_sync_failed_takes_no_more_blocks() -> None:
+def test_a_file_whose_directory_sync_failed_is_written_again() -> None:
     async def scenario() -> None:
         world = World.new(3)
         store = await world.open(ONE)
         world.files.fail_nth(0, errno.EIO, only="sync_directory")
         await world.put(CONTENTS[0])
-        world.files.fail_if(None)
+        assert (world.refused, store.directories[0].disk.state) == (1, DiskState.FAILED)
+        calls: list[str] = []
+        world.files.fail_if(lambda call, _: calls.append(call) or 0)
         await world.put(CONTENTS[1])
-        # A block whose file exists is also rejected, because its name may not be durable.
+        assert store.directories[0].disk.state is DiskState.FAILING
+        # Its file exists, but a second sync would not make its name durable.
         await world.put(CONTENTS[0])
-        assert world.refused == 3
+        assert (world.refused, calls.count("rename")) == (1, 2)
         assert await store.get(named(CONTENTS[0])) == CONTENTS[0]
-        assert store.directories[0].failed
-        await world.open(ONE)
-        await world.put(CONTENTS[1])
-        assert world.refused == 3
 
     run(scenario())
 
@@ -183,7 +183,7 @@ def test_another_disk_takes_over_from_a_failing_one() -> None:
         for _ in range(2):
             for plain in CONTENTS:
                 await world.put(plain)
-        assert world.refused == 1
+        assert not world.refused
         world.files.fail_if(None)
         lost = world.files.crash(random.Random(1), 0.0)
         await check(lost, world.files.marks(len(world.files.journal)), 4)
