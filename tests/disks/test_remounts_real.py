@@ -159,11 +159,14 @@ def test_disks_take_writes_again_after_a_burst_of_errors(running):
 
     with contextlib.closing(boto_client(Site(box.endpoint, box.create_key("app")))) as s3:
         s3.create_bucket(Bucket="photos")
-        for count, path in enumerate((ADDED, FIRST), 1):
+        for count, path in enumerate((ADDED, FIRST, FIRST), 1):
             assert all(upload() for _ in range(10))
             machine.set_failing(path, True)
             machine.run("sh", "-c", f"touch {path}/note; sync {path}/note")  # aborts the journal
             until(lambda at=path: [upload()] and states(box)[at] != "working", 60, log=box.log_tail)
+            if count == 3:  # The node also has to start on the failed file system.
+                box.kill()
+                box.start_with_node()
             machine.set_failing(path, False)
             assert machine.run("touch", f"{path}/other").status, "ext4 has not stopped"
             wait_for_remounts(box, count)
@@ -177,5 +180,5 @@ def test_disks_take_writes_again_after_a_burst_of_errors(running):
         events = box.asked("ListClusterEvents")
         return [each["detail"]["path"] for each in events if each["kind"] == "disk_remounted"]
 
-    until(lambda: remounts() == [FIRST, ADDED], 90, pause=0.5, log=box.log_tail)
+    until(lambda: remounts() == [FIRST, FIRST, ADDED], 90, pause=0.5, log=box.log_tail)
     until(lambda: box.cli("disk", "list").count("not read: ") == 2, 60, pause=2)
