@@ -547,6 +547,10 @@ def catalog_row(table: Table, rest: bytes) -> bytes:
     return bytes((table, 0)) + rest
 
 
+EVENT_LOGS: Final = catalog_row(Table.SETTING, b"events:")
+"""The prefix of the settings that hold the nodes' health events."""
+
+
 def local_row(table: Table, rest: bytes) -> bytes:
     """Return the key of a node-local row."""
     return bytes((table, 0)) + rest

@@ -37,7 +37,7 @@ from garage_lite.core.health.losses import (
     with_loss,
     without,
 )
-from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.specs import TABLE_NAMES
 
@@ -54,7 +54,6 @@ kinds stand in for the record if its file is deleted."""
 _TAG: Final = 1
 _NOTHING: Final = encode(_TAG, [[], [], None, [], [], [0, []]])
 _SETTLED_MAX: Final = 256
-_EVENT_LOGS: Final = catalog_row(Table.SETTING, b"events:")
 _CLIENT_TABLES: Final = (Table.OBJECT, Table.UPLOAD, Table.PART, Table.K2V_ITEM)
 
 
@@ -356,7 +355,7 @@ def watch_changes(replica: Replica) -> Callable[[], bool]:
 
     def on_change(key: bytes, _: bytes | None) -> None:
         nonlocal is_catalog_changed
-        is_catalog_changed |= not key.startswith(_EVENT_LOGS)
+        is_catalog_changed |= not key.startswith(EVENT_LOGS)
 
     replica.listen(on_change)
     counters = replica.counts.updates, replica.counts.removals

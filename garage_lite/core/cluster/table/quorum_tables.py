@@ -38,6 +38,7 @@ from garage_lite.core.cluster.table.scan import (
 from garage_lite.core.cluster.table.service import ReadOp, WriteFlags
 from garage_lite.core.cluster.table.version_changes import VersionChange
 from garage_lite.core.cluster.timestamps import BOUND_ROW
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import (
     CallerError,
@@ -180,10 +181,9 @@ class QuorumTables:
             reserve = is_state or bool(flags & WriteFlags.DELETES)
             control = any(is_catalog(one.key) for one in changes)
             now_ms = self._clock.now_ms()
-            write = self._replica.apply(local, now_ms, None, reserve, control=control)
-            if parts and [one.key for one in local] == [BOUND_ROW]:
-                write = self._write_bound(write, local[0])
-            writes.append(write)
+            write = partial(self._replica.apply, local, now_ms, None, reserve, control=control)
+            is_bound = parts and [one.key for one in local] == [BOUND_ROW]
+            writes.append(self._write_bound(write, local[0]) if is_bound else write())
         if len(writes) == 1:
             await writes[0]
             return
@@ -191,13 +191,15 @@ class QuorumTables:
             if isinstance(outcome, BaseException):
                 raise outcome
 
-    async def _write_bound(self, write: Awaitable[None], bound: Change) -> None:
+    async def _write_bound(
+        self, write: Callable[[], Coroutine[Any, Any, None]], bound: Change
+    ) -> None:
         """A coordinator whose own disk hangs serves through its peers. A later write then stores
         the bound of its timestamps, and Paxos ballots wait for that."""
         assert isinstance(bound, Update)
         with suppress(TimeoutError, DiskNotResponding):
             async with asyncio.timeout(SLOW_SECONDS):
-                await write
+                await retries_slow_reads(write)()
             self._tables.timestamps.bound_written(bound)
 
     def _split(
@@ -575,7 +577,10 @@ class QuorumTables:
 
     async def _inline_row(self, key: bytes) -> bytes | None:
         """Read inline data from any node that has it. It is immutable, so no quorum must agree."""
-        value = self._replica.durable.get(key)
+        try:
+            value = self._replica.durable.get(key)
+        except DiskNotResponding:
+            value = None
         if value is None:
             value = self._tables.prefetched.get(key)
         if value is not None:

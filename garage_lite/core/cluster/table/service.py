@@ -175,6 +175,7 @@ class RowService:
 
     # --- writing
 
+    @retries_slow_reads
     async def write(
         self,
         changes: Sequence[Change],
@@ -185,7 +186,7 @@ class RowService:
 
         Raises the error of a failed precondition, Fenced, DiskFull or StorageFailed. Raises
         Recovering if rows needed for the decision may have been lost, and QuorumNotReached if they
-        cannot be fetched. Nothing is changed after an error.
+        cannot be fetched. Nothing is changed after an error other than DiskNotResponding.
         """
         await self.prepare_for(checks)
         late: list[LateRow] = []

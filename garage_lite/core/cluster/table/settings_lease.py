@@ -39,6 +39,7 @@ from garage_lite.core.cluster.table.quorum_io import (
 from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
+    DiskNotResponding,
     GarageLiteError,
     InvalidArgument,
     NodeStopping,
@@ -63,7 +64,7 @@ from garage_lite.core.limits import (
     SETTINGS_FEED_ROWS_MAX,
     TRANSACTION_BYTES_MAX,
 )
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock, Entropy
@@ -299,6 +300,14 @@ class SettingsLease:
             start = covered_to + b"\x00"
 
     async def _apply_rows(self, rows: Sequence[Update]) -> None:
+        try:
+            await self._store_rows(rows)
+        except DiskNotResponding:
+            # The report of a hung disk is itself a change, and must not end the lease. No request
+            # depends on the event logs, and anti-entropy brings them later.
+            await self._store_rows([row for row in rows if not row.key.startswith(EVENT_LOGS)])
+
+    async def _store_rows(self, rows: Sequence[Update]) -> None:
         part: list[Update] = []
         size = 0
         for row in rows:

@@ -15,13 +15,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from garage_lite.core.cluster.table.batching import Batcher
 from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimestampedRows
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.cluster.table.scan import ListingQuery, LocalScan, Row
 from garage_lite.core.cluster.table.version_changes import VersionChange
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import DamagedRow, NoSuchVersion
 from garage_lite.core.ids import BucketId, NodeId, VersionId
@@ -83,17 +84,22 @@ class SingleNodeTables:
         new: bool = True,
         offered: Offered | None = None,
     ) -> None:
-        replica = self._replica
+        # A caller's guard may have effects, so it must run only once.
+        apply = self._apply_again_if_slow if guard is None else self._replica.apply
         if checks:
-            guard = _with_checks(checks, replica.latest, guard)
+            guard = _with_checks(checks, self._replica.latest, guard)
         locked = self._layout.begin_write()
         try:
             now_ms = self._clock.now_ms()
-            await replica.apply(
+            await apply(
                 changes, now_ms, guard, deletes_only, single_node=True, over_limit=over_limit
             )
         finally:
             self._layout.end_write(locked)
+
+    @retries_slow_reads
+    async def _apply_again_if_slow(self, *arguments: Any, **options: Any) -> None:
+        await self._replica.apply(*arguments, **options)
 
     async def write_small(
         self, prefix: bytes, id_: VersionId, rows: TimestampedRows, checks: Checks

@@ -26,6 +26,7 @@ from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.scan import Row
+from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import (
     BlockMissing,
     ContentGone,
@@ -672,6 +673,7 @@ def _keep_loading() -> None:
     """Do nothing. The memory of a block that is being read is released when the read ends."""
 
 
+@retries_slow_reads
 async def read_inline(
     storage: Storage, bucket: BucketId, version: ObjectVersion, key: CustomerKey | None
 ) -> bytes:

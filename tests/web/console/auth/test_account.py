@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
-from garage_lite.core.disk.fs.atomic import replace_whole
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import SLOW_HASH_BYTES
 from garage_lite.core.ports import OpenMode
@@ -14,6 +16,7 @@ from garage_lite.web.console.auth.account import ACCOUNT_NAME, NodeAccount
 from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.sessions import IDLE_SECONDS_MAX, SESSIONS_MAX, Sessions
 from garage_lite.web.console.auth.setup_code import normalize_code
+from tests.disks.faulty_files import FaultyFiles
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
 
@@ -44,6 +47,24 @@ async def test_the_first_password_needs_the_code_and_voids_it() -> None:
     again = box.account()
     assert again.is_claimed and await again.is_password("a long password")
     assert not await again.is_password("somebody else's")
+
+
+async def test_a_login_does_not_wait_for_a_disk_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("garage_lite.web.console.auth.account.SESSION_WRITE_SECONDS", 0.01)
+    box = Box()
+    box.files = FaultyFiles(box.files)
+    disk, account = box.files.disk(WHERE), box.account()
+    disk.hang()
+    try:
+        for _ in range(2):
+            await account.apply_reset()
+            cookie = await account.log_in("", "")
+            assert account.session(cookie) is not None
+    finally:
+        disk.recover()
+    await account._session_writes.wait()
+    kept = json.loads(read_whole(box.files, f"{WHERE}/{ACCOUNT_NAME}", 9999))
+    assert len(kept["sessions"]) == 2
 
 
 async def test_sessions_are_kept_as_hashes_and_end() -> None:
