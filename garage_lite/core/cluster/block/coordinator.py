@@ -228,7 +228,10 @@ class BlockCoordinator:
                 return await fetch(block)
             raise error
         except StorageFailed:
-            await store.queue_if_missing(block)
+            # The read does not wait for a hung metadata disk. The scrub would also find the block.
+            with suppress(TimeoutError, DiskNotResponding):
+                async with asyncio.timeout(SLOW_SECONDS):
+                    await store.queue_if_missing(block)
             if not self.fetcher.others(block):
                 raise
         return await fetch(block)
