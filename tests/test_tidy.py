@@ -134,6 +134,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "threading": (
         "appliance.alerts",
         "services.alerts",
+        "core.disk.lsm.loop_reads",
         "core.disk.monitor",
         "core.disk.monitored_files",
         "core.disk.block.usage",

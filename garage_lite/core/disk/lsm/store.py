@@ -162,8 +162,6 @@ class MetadataStore:
         pause = self._compactor.pause
         self._scrubber = Scrubber(self._live_files, self._pool, pause, found.repaired)
         self._after_replay(found)
-        if options.pause is not None:
-            self._live_files.expire_filter_pages()
 
     def _after_replay(self, found: Recovered) -> None:
         if found.is_read_only:
@@ -203,6 +201,8 @@ class MetadataStore:
             ),
         )
         store = cls(files, directory, clock, chosen, found)
+        if chosen.pause is not None:
+            store._live_files.expire_filter_pages()
         for line in store.status().damage:
             _log.error("damaged metadata: %s", line)
         return store
