@@ -19,6 +19,7 @@ import socket
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from garage_lite.appliance.alerts import ApplianceAlerts
@@ -122,10 +123,20 @@ def run_appliance(options: ApplianceOptions) -> int:
 async def _run(options: ApplianceOptions) -> int:
     stopping = install_signal_handlers()
     widen_default_executor()
-    with locked(options.directory):
-        alerts = ApplianceAlerts(
-            LocalFiles(), options.directory, SystemClock(), socket.gethostname()
-        )
+    load_alerts = partial(
+        ApplianceAlerts, LocalFiles(), options.directory, SystemClock(), socket.gethostname()
+    )
+    with contextlib.ExitStack() as lock:
+        try:
+            lock.enter_context(locked(options.directory))
+        except DataDirError:
+            # A killed process keeps its lock while one of its threads waits for a hung disk. The
+            # service's failed starts then count as crashes.
+            if systemd_notifier().is_supervised:
+                async with load_alerts().watching(stopping):
+                    raise
+            raise
+        alerts = load_alerts()
         async with alerts.watching(stopping):
             await _serve(options, stopping, alerts)
     log.info("Stopped")

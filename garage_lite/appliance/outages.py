@@ -16,8 +16,9 @@ FAILED_SECONDS: Final = 90
 """How long a start may keep failing. A USB disk can take a minute to appear after a boot."""
 STARTING_SECONDS: Final = 180
 """How long a start may take."""
-BLOCKED_SECONDS: Final = 45
-"""How long the event loop may be blocked. systemd kills the process after 60 s."""
+BLOCKED_SECONDS: Final = 30
+"""How long the event loop may be blocked. systemd's watchdog kills the process 40 to 60 s after
+that began."""
 RUNNING_SECONDS: Final = 2
 """How long a node that could not start must run to be back."""
 STEADY_SECONDS: Final = 90

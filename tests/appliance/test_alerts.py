@@ -66,8 +66,8 @@ async def box(tmp_path):
     [
         (Phase.FAILED, True, 90, "start_failed"),
         (Phase.STARTING, True, 180, "start_slow"),
-        (Phase.STARTING, False, 45, "node_stalled"),
-        (Phase.RUNNING, False, 45, "node_stalled"),
+        (Phase.STARTING, False, 30, "node_stalled"),
+        (Phase.RUNNING, False, 30, "node_stalled"),
     ],
 )
 async def test_an_outage_is_told_once_across_restarts(box, phase, is_responsive, seconds, kind):

@@ -7,6 +7,12 @@ import sys
 
 import pytest
 
+from garage_lite.appliance.outages import CRASHES_MAX
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import locked
+from garage_lite.services.alerts.destinations import Destinations
+from garage_lite.services.alerts.dispatcher import Dispatcher
+from garage_lite.system import SystemClock
 from tests.e2e.appliance import Appliance
 from tests.waiting import until_async
 from tests.web.admin.health.receivers import webhook
@@ -90,3 +96,22 @@ async def test_the_owner_hears_of_an_outage_and_of_its_end(tmp_path, fault, kind
     told = [json.loads(body)["event"] for _, body in hook.got]
     assert [(each["kind"], each["turn"]) for each in told] == [(kind, "begun"), (kind, "ended")]
     assert told[0]["detail"]["name"] == "home" and "s3cr3t" not in box.log.read_text()
+
+
+async def test_a_service_that_can_not_get_its_lock_says_so_once(tmp_path):
+    """The lock stands for a killed process that still waits for its disk."""
+    words = ("-m", "garage_lite", "appliance", "--directory", str(tmp_path))
+    environment = os.environ | {"NOTIFY_SOCKET": str(tmp_path / "notify")}
+    async with webhook() as hook:
+        dispatcher = Dispatcher(SystemClock())
+        dispatcher.load(LocalFiles(), str(tmp_path), keeps_channels=True)
+        dispatcher.configure(Destinations({"webhook": {"url": hook.url, "plain": True}}))
+        dispatcher.save_now()
+        with locked(str(tmp_path)):
+            for _ in range(CRASHES_MAX + 2):
+                process = await asyncio.create_subprocess_exec(
+                    sys.executable, *words, env=environment
+                )
+                assert await process.wait() == 1
+    ((_, text),) = hook.got
+    assert "has stopped unexpectedly several times" in text

@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -10,8 +11,11 @@ import pytest
 from tests.cluster.processes import process_cluster
 
 
-@pytest.fixture
-def receiver():
+@contextmanager
+def receiver(cluster):
+    """Provide a server on this machine's address in the cluster's network."""
+    node = cluster.nodes[0].machine
+    host = f"{node.host.rpartition('.')[0]}.254" if node.can_be_cut else node.host
     alerts, pings = [], []
 
     class Handler(BaseHTTPRequestHandler):
@@ -28,16 +32,15 @@ def receiver():
         def log_message(self, *_):
             """Suppress request logging."""
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with ThreadingHTTPServer((host, 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}", alerts, pings
+        yield f"http://{host}:{server.server_port}", alerts, pings
         server.shutdown()
 
 
 @pytest.mark.timeout(600)
-def test_a_missing_disk_causes_one_alert_and_one_node_sends_the_heartbeat(tmp_path, receiver):
-    url, alerts, pings = receiver
-    with process_cluster(tmp_path, count=3) as cluster:
+def test_a_missing_disk_causes_one_alert_and_one_node_sends_the_heartbeat(tmp_path):
+    with process_cluster(tmp_path) as cluster, receiver(cluster) as (url, alerts, pings):
         cluster.start(laid_out=3)
         first, _, faulty = cluster.nodes
         begun = time.monotonic()

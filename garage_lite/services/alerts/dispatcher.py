@@ -34,6 +34,7 @@ QUEUE_NAME: Final = "alert-queue.json"
 CHANNELS_NAME: Final = "alert-channels.json"
 SAVE_SECONDS: Final = 2.0
 """How long a caller waits for the files, whose disk may hang."""
+_SAVE_RETRY_SECONDS: Final = 30
 FAILURE_KINDS: Final = {"webhook": ConditionKind.WEBHOOK_FAILED, "mail": ConditionKind.MAIL_FAILED}
 
 
@@ -53,6 +54,7 @@ class Dispatcher:
         self._saver = OnDemandThread("alert-files", self.save_now)
         self._metadata_faults: list[HealthEvent] = []
         """The active failures of the metadata and its disk that were announced."""
+        self._save_again_s = 0.0
         self._queue_file: StateFile | None = None
         self._channels_file: StateFile | None = None
 
@@ -149,7 +151,9 @@ class Dispatcher:
         for sender in self._due_senders():
             if not sender.is_running:
                 sender.request()
-        if any(file and file.is_behind for file in (self._queue_file, self._channels_file)):
+        is_behind = any(file and file.is_behind for file in (self._queue_file, self._channels_file))
+        if is_behind and self._now_s() >= self._save_again_s:
+            self._save_again_s = self._now_s() + _SAVE_RETRY_SECONDS
             self.save_soon()
 
     def _send_due(self, channel: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -44,7 +45,7 @@ async def webhook() -> AsyncIterator[Receiver]:
 
 
 @asynccontextmanager
-async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
+async def mail_server(tls: ssl.SSLContext | None = None) -> AsyncIterator[tuple[int, list[str]]]:
     """Run a minimal SMTP server, and provide its port and the messages that it receives."""
     letters: list[str] = []
 
@@ -60,7 +61,7 @@ async def mail_server() -> AsyncIterator[tuple[int, list[str]]]:
             writer.write(b"250 good\r\n")
         writer.close()
 
-    server = await asyncio.start_server(serve, "127.0.0.1", 0)
+    server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)
     try:
         yield server.sockets[0].getsockname()[1], letters
     finally:

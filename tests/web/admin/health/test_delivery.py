@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import ssl
 from base64 import b64decode
 from contextlib import asynccontextmanager
 from email import message_from_string
@@ -23,6 +24,7 @@ from garage_lite.services.alerts.webhook import (
 from garage_lite.web.admin.handlers.event_messages import sample_message
 from tests.web.admin.conftest import lone
 from tests.web.admin.health.receivers import LETTER, full, mail_server, webhook
+from tests.web.certificates import make_certificate
 
 __all__ = ["lone"]
 
@@ -126,6 +128,17 @@ async def test_a_refusal_is_named_and_classified(login, to, failure, text):
         with pytest.raises(NotSent) as caught:
             await mail(settings(port, tuple(f"{name}@example.org" for name in to)), MESSAGE)
     assert type(caught.value) is failure and text in caught.value.message
+
+
+@pytest.mark.tier("medium")
+async def test_mail_is_sent_over_tls(tmp_path, monkeypatch):
+    certificate, key = make_certificate(tmp_path, "mail")
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(certificate, key)
+    async with mail_server(tls) as (port, letters):
+        await mail(Mail("localhost", port, "tls", "s@example.org", ("a@example.org",)), MESSAGE)
+    assert len(letters) == 1
 
 
 def test_google_chat_gets_only_the_text():
