@@ -213,14 +213,14 @@ async def both_disks_are_full(cluster: Cluster) -> None:
     node = cluster.nodes[2]
     capacity, node.files.capacity = node.files.capacity, node.files.used_bytes()
     await asyncio.sleep(5)
-    assert queue_of(node).failed and queue_of(node).received < FEW
+    assert queue_of(node).gate.reason and queue_of(node).received < FEW
     node.files.capacity = capacity
 
 
 async def disk_is_full(cluster: Cluster) -> None:
     node = cluster.nodes[2]
     node.files.fail_if(lambda call, path: errno.ENOSPC * (call == "write" and ".pack" in path))
-    await cluster.until(lambda: queue_of(node).persistent_errors > 0)
+    await cluster.until(lambda: queue_of(node).gate.reason)
     node.files.fail_if(None)
 
 

@@ -8,6 +8,7 @@ import random
 
 import pytest
 
+from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import BlockCorrupt, DataDirError, DiskFull, StorageFailed
 from garage_lite.core.health.disks import DiskState
 from tests.core.block_world import CONTENTS, ONE, TWO, World, check, heard
@@ -121,7 +122,7 @@ def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
     async def one(call: str, error: int) -> str:
         world = World.new(1)
         store = await world.open(ONE)
-        world.files.fail_nth(0, error, only=call)
+        world.files.fail_if(lambda name, path: error * (name == call and MARKER_NAME not in path))
         plain = CONTENTS[0]
         try:
             await store.put_batch([(named(plain), [plain])], compress=True)
