@@ -223,6 +223,20 @@ async def test_a_write_that_no_disk_takes_is_unavailable_until_one_recovers(pack
         await assert_stored(store, [noise(1)])
 
 
+@pytest.mark.tier("medium")
+@simulated
+async def test_no_client_notices_a_disk_that_has_begun_to_fail_at_the_sync():
+    host, objects = two_disks(), {f"k{n}": noise(n, 30 * BLOCK_BYTES) for n in range(4)}
+    async with host.running() as running:
+        await running.bucket()
+        host.files.fail_if(failing(("sync",), errno.EIO, "/b/"))
+        await running.put(**objects)
+        store = store_of(running)
+        assert directory(store, "b").disk.state is DiskState.FAILED
+        assert places(store, b"".join(objects.values())) == {"/a"}
+        assert await running.objects() == objects
+
+
 @simulated
 async def test_a_failed_sync_of_blocks_that_are_no_longer_at_hand_is_not_acknowledged():
     files = SimFiles()

@@ -195,6 +195,9 @@ class DataWriter:
         self._digests = digests
         self._cipher = cipher
         self._affinity = affinity
+        self._must_test_disk = affinity is not None
+        """With several disks, batches are synced at once until one has been. A disk that fails only
+        at the sync is thus found out while their content can still go to another one."""
         self._chunker = Chunker(storage.options.block_bytes)
         self._reservation = storage.budget.reservation(self._cut)
         self._offset = 0
@@ -604,7 +607,9 @@ class DataWriter:
         in flight."""
         try:
             blocks = await self._hash(batch)
-            await staged.add(blocks, compress=self._compress, sync=is_last, affinity=self._affinity)
+            sync = is_last or self._must_test_disk
+            await staged.add(blocks, compress=self._compress, sync=sync, affinity=self._affinity)
+            self._must_test_disk = False
         finally:
             self._storage.budget.release_detached(borrowed)
         self._staged.append(staged)
