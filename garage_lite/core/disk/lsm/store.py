@@ -107,8 +107,7 @@ class MetadataStore:
         self.has_unaccepted_loss: Callable[[], bool] = lambda: True
         self._loop = asyncio.get_running_loop()
         self._recording: asyncio.TimerHandle | None = None
-        self._files = files
-        self._directory = directory
+        self._files, self._directory = files, directory
         self._snapshots = options.snapshots_directory or f"{directory}/{SNAPSHOTS}"
         self._clock = clock
         self._options = options
