@@ -105,6 +105,8 @@ class VolumeState(NamedTuple):
     """0 for a file system without a fixed number of inodes."""
     is_local: bool = True
     """False if even a cached file is opened by another program or machine, as on FUSE or NFS."""
+    is_read_only: bool = False
+    """Whether the file system, and not a missing permission, is why it is not `writable`."""
 
 
 class Files(Protocol):

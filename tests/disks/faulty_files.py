@@ -133,7 +133,7 @@ class FaultyFiles:
             if disk.is_full and call == "free_bytes":
                 return 0
             if disk.is_read_only and call == "volume":
-                return VolumeState(writable=False)
+                return VolumeState(writable=False, is_read_only=True)
             return inner(path, *arguments)
 
         return checked

@@ -37,6 +37,7 @@ from tests.disks.faulty_files import FaultyFiles
 from tests.node_settings import settings
 from tests.waiting import until_async
 
+pytestmark = pytest.mark.tier("medium")
 FIRST, SECOND, LATER = (noise(seed, 9000) for seed in range(3))
 
 

@@ -275,6 +275,7 @@ def test_a_single_node_serves_reads_from_its_only_disk_when_that_is_read_only(tm
             box.call("PUT", "new", bytes(100_000), statuses=[503])
             box.call("DELETE", "large", statuses=[503])
             assert "read-only" in (said := box.run("troubles").stdout) and "permission" not in said
+            assert "mount it writable" in said
             assert "another node is running" in box.run("server").stderr
             subprocess.run(["mount", "-o", "remount,rw", disk], check=True)
             until(lambda: "Restart the node to accept writes" in box.log_tail())

@@ -14,13 +14,19 @@ from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.config.volume import prepare_volume
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory, marker_text
 from garage_lite.core.disk.block.jobs import storage_error
+from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.server.discovery import _tls
 from garage_lite.server.main import _serve
-from garage_lite.server.volumes import check_directories, require_access, require_metadata
+from garage_lite.server.volumes import (
+    check_directories,
+    require_access,
+    require_metadata,
+    usable_directories,
+)
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.http.tls import Certificate
 
@@ -91,6 +97,21 @@ def test_what_does_not_prevent_a_start(tmp_path, config, deny, caplog):
     read_only = DataDirectory(f"{tmp_path}/data", read_only=True)
     check_directories(FILES, replace(config, data_dir=(read_only,)))
     assert not caplog.records
+
+
+def test_packs_that_can_only_be_read_give_a_warning(config, deny, caplog):
+    path = deny(PACK, readable=True)
+    check_directories(FILES, config)
+    (record,) = caplog.records
+    assert "can only be read" in record.getMessage() and path in record.getMessage()
+
+
+async def test_only_one_of_several_data_directories_may_be_unusable(tmp_path, config):
+    (tmp_path / "link").symlink_to(tmp_path / "nowhere")
+    dangling = DataDirectory(f"{tmp_path}/link")
+    for listed, checked in (((*config.data_dir, dangling), config.data_dir), [(dangling,)] * 2):
+        usable = await usable_directories(replace(config, data_dir=listed), DirectorySurvey())
+        assert usable.data_dir == checked
 
 
 def test_the_doctor_examines_single_files_and_needs_only_to_read(config, deny):

@@ -58,6 +58,7 @@ _PROBE_SECONDS_MAX: Final = 60.0
 _CALL_THREADS: Final = 2
 """The threads of `Disk.run`, so that one long call does not delay the short ones."""
 _TAG: Final = 1
+_READ_ONLY: Final = "Read-only file system"
 _WRITE_CAUSES: Final = frozenset({Cause.WRITE_FAILURE, Cause.READ_ONLY, Cause.NO_SPACE})
 _PASSING_CAUSES: Final = _WRITE_CAUSES | {Cause.MISSING, Cause.STALLED}
 
@@ -320,7 +321,10 @@ class Disk:
         if self.probe_path is None:
             self.note_write()  # the faults of writes mean nothing
         elif not self.space.volume.writable:
-            self.note(DiskEvent.FOUND_READ_ONLY)
+            # Without a reason, it may be a missing permission.
+            self.note(
+                DiskEvent.FOUND_READ_ONLY, _READ_ONLY if self.space.volume.is_read_only else ""
+            )
         elif total and free < self.reserve_bytes + BLOCK_BYTES:
             self.note(DiskEvent.OUT_OF_SPACE)
         elif not _WRITE_CAUSES.isdisjoint(causes) or Cause.STALLED in causes:

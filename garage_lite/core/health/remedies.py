@@ -150,7 +150,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
         case ConditionKind.NO_INODES:
             yield RemedyAction("free_inodes")
         case ConditionKind.METADATA_FAILED:
-            yield RemedyAction("restart")
+            is_read_only = "read-only file system" in condition.detail.get("reason", "").lower()
+            yield RemedyAction("check_mount" if is_read_only else "restart")
             yield _restoration(situation)
             yield from _replacements(condition.node, situation)
         case ConditionKind.METADATA_DAMAGED:
@@ -214,6 +215,8 @@ def _disk_actions(condition: HealthCondition, situation: Situation) -> Iterator[
         call = AdminCall("AcknowledgeDisk", {"node": condition.node, "body": body})
         yield RemedyAction("acknowledge_disk", (call,))
     elif condition.kind is ConditionKind.DISK_READ_ONLY:
+        if not condition.detail.get("reason"):
+            yield RemedyAction("check_permissions")
         yield RemedyAction("check_mount")
         yield RemedyAction("replace_disk")
     else:

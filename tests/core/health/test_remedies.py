@@ -137,3 +137,17 @@ def test_a_node_with_the_only_copy_is_neither_removed_nor_restored_from_a_kit() 
     assert "restore_backup" in offered and "restore_kit" not in offered
     for name in ("remove_node", "replace_node:new"):
         assert offered[name].refusal is UnavailableReason.LAST_COPY and not offered[name].calls
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "first"),
+    [
+        (ConditionKind.DISK_READ_ONLY, "Read-only file system", "check_mount"),
+        (ConditionKind.DISK_READ_ONLY, "", "check_permissions"),
+        (ConditionKind.METADATA_FAILED, "[Errno 30] Read-only file system", "check_mount"),
+        (ConditionKind.METADATA_FAILED, "[Errno 5] Input/output error", "restart"),
+    ],
+)
+def test_a_read_only_file_system_is_not_blamed_on_permissions(kind, reason, first) -> None:
+    (problem,) = problems_of([(HealthCondition(kind, "c", {"reason": reason}), 5)], SITUATION)
+    assert problem.actions[0].name == first

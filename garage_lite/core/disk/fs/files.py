@@ -327,7 +327,8 @@ class LocalFiles:
     def volume(self, path: str) -> VolumeState:
         figures = os.statvfs(path)
         is_local = optional.file_system_type(path) not in _REMOTE_MAGICS
-        return VolumeState(os.access(path, os.W_OK), figures.f_favail, figures.f_files, is_local)
+        inodes, is_read_only = (figures.f_favail, figures.f_files), figures.f_flag & os.ST_RDONLY
+        return VolumeState(os.access(path, os.W_OK), *inodes, is_local, bool(is_read_only))
 
     def keeps_partial_extents(self, path: str) -> bool:
         return optional.file_system_type(path) == _BTRFS_MAGIC
