@@ -101,10 +101,6 @@ class Placement:
     former: tuple[tuple[bytes, ...], ...]
     """For each slice, the directories that may contain older blocks, most recent first."""
 
-    def primary_for(self, block: BlockHash) -> bytes:
-        """Return the id of the primary directory for a block."""
-        return self.primary[slice_of(block)]
-
     def search_order(self, block: BlockHash, ids: Iterable[bytes]) -> list[bytes]:
         """Return all of `ids`, sorted with the block's most likely directory first.
 

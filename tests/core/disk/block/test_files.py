@@ -10,6 +10,7 @@ import zstandard
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
+from garage_lite.core.block.placement import slice_of
 from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.context import BlockOptions, FileCheckResult
 from garage_lite.core.disk.block.file_writer import CACHED_FILES_MAX
@@ -199,7 +200,7 @@ async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path: Path) -> None
 
 async def test_a_block_goes_elsewhere_while_its_home_is_full(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
-    home = blocks.context.io.directories[blocks.context.io.placement.primary_for(named(A))]
+    home = blocks.context.io.directories[blocks.context.io.placement.primary[slice_of(named(A))]]
     home.reserve_bytes = 1 << 62
     block = await put(blocks, A)
     assert not find(tmp_path, block.hex()).is_relative_to(home.path)

@@ -87,6 +87,7 @@ async def test_a_rejected_upload_writes_no_record(w, cost):
 
 async def test_a_rejected_upload_queues_its_single_file_for_deletion(w):
     w.files.writes_packs = False
+    await w.files.look_for_single_files()
     with pytest.raises(BadDigest):
         await w.put(b"key", Bytes(CONTENT, expected={"MD5": bytes(16)}))
     assert w.files.has(HASH) and w.blocks.store.entry(HASH).unreferenced_since_us
