@@ -219,7 +219,10 @@ class PackedBlocks:
 
     def begin_write(self) -> BlockWrite:
         """Return a write of blocks that the caller completes with rows of its own."""
-        return PackWrite(self.packs) if self.writes_packs else self.file_writer
+        if self.writes_packs:
+            return PackWrite(self.packs)
+        self.single_files.may_exist = True
+        return self.file_writer
 
     @cached_property
     def file_writer(self) -> SingleFileWriter:
