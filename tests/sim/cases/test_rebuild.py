@@ -275,6 +275,7 @@ def test_the_queue_fetches_what_no_peer_lists(senders: str) -> None:
                 make_older(node)
             else:
                 queue_of(node).store.files.writes_packs = False
+                await node.run(lambda one: one.storage.blocks.store.files.look_for_single_files())
         await fill(cluster)
         node = await lose_data_disk(cluster)
         await complete(cluster, node)
