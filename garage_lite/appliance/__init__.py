@@ -9,10 +9,12 @@ uses `join` and `restore`.
     disk_watch        starts the node when its disk appears, and exits when that disk is gone
     alerts            alerts that the appliance sends by itself, also while its node does not run
     outages           decides when the node counts as out of service
-    offline_jobs      repairs or moves the node's files before the node starts
+    offline_jobs      repairs the node's files before the node starts
+    disk_job          replaces or removes a disk, step by step
+    disk_plan         what that involves, and how garage.toml changes
+    metadata_copy     copies the metadata to another disk, also from a failing one
     remounts          has a file system that failed checked and mounted again
     check_limit       how often that is done
-    disk_move         copies the node's files to another disk
     config_edit       changes one setting in the text of garage.toml
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any
+from typing import Any, Final
 
 from garage_lite.config.schema import parse_config
 from garage_lite.core.errors import ConfigError
 
 Value = str | list[dict[str, Any]]
+_LIST: Final = r"""\[(?:"(?:\\.|[^"\\])*+"|'[^']*'|#.*+|[^]"'#])*+\]"""
+"""Matches a list, which may span several lines."""
 
 
 def read_settings(text: str) -> dict[str, Any]:
@@ -35,7 +37,7 @@ def with_setting(text: str, section: str, name: str, value: Value) -> str:
     table.pop(name, None)
     if value:
         table[name] = value
-    line = f"{name} = {_literal(value)}\n" if value else ""
+    line = f"{setting_line(name, value)}\n" if value else ""
     edited = _replace_line(text.removeprefix("\N{BYTE ORDER MARK}"), section, name, line)
     try:
         is_exact = parse_config(edited.encode()) == wanted
@@ -44,6 +46,10 @@ def with_setting(text: str, section: str, name: str, value: Value) -> str:
     if not is_exact:
         raise ConfigError(f"The console can't edit {name} as it is written in garage.toml")
     return edited
+
+
+def setting_line(name: str, value: Value) -> str:
+    return f"{name} = {_literal(value)}"
 
 
 def _replace_line(text: str, section: str, name: str, line: str) -> str:
@@ -55,7 +61,8 @@ def _replace_line(text: str, section: str, name: str, line: str) -> str:
         at = next((n for n, block in enumerate(blocks) if header.match(block)), len(blocks))
         if at == len(blocks):
             blocks.append(f"\n[{section}]\n")
-    block, count = re.subn(rf"(?im)^[ \t]*{name}[ \t]*=.*\n", lambda _: line, blocks[at], count=1)
+    setting = rf"(?im)^[ \t]*{name}[ \t]*=[ \t]*(?:{_LIST})?.*\n"
+    block, count = re.subn(setting, lambda _: line, blocks[at], count=1)
     if not count:
         settings = block.rstrip("\r\n")
         blank_lines = block[len(settings) :].partition("\n")[2]

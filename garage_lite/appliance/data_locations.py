@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import Mount, is_removable, model, mounts
+from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.file_systems import Risk, display_name, risk_of
 from garage_lite.core.limits import GIB, MIB
@@ -26,7 +27,7 @@ FOLDER: Final = "garage-lite"
 METADATA: Final = "meta"
 DATA: Final = "data"
 MOVING: Final = "moving"
-"""Holds the unfinished copy of a node that is being moved."""
+"""Where earlier releases leave the copy of a node whose move was interrupted."""
 _PROBE_NAME: Final = "garage-lite-trial"
 _PROBE_BYTES: Final = 4 * MIB
 _PROBE_WRITES: Final = 16
@@ -129,6 +130,10 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         problem = "readonly"
     elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):
         problem, holds = "restoring", ""
+    elif files.exists(f"{path}/{METADATA}/{MOVED_NAME}"):
+        problem, holds = "replaced", ""
+    elif files.exists(f"{path}/{METADATA}/{UNFINISHED_NAME}"):
+        problem, holds = "unfinished_copy", ""
     elif not problem and not holds and free < FREE_BYTES_MIN:
         problem = "small"
     name = model(files, mount.device)

@@ -3,7 +3,8 @@
     <directory>/console.json, setup-code    console account (web/console/auth/account.py)
     <directory>/setup.json                  progress of the setup wizard
     <directory>/garage.toml                 the node's configuration, written by the wizard
-    <directory>/offline-job.json            a requested repair or move (offline_jobs.py)
+    <directory>/offline-job.json            a requested repair (offline_jobs.py)
+    <directory>/disk-job.json               the replacement or removal of a disk (disk_job.py)
 
 The console's ports stay open and unchanged for the lifetime of the process. If the node fails to
 start or its disk is missing, the console shows the error.
@@ -15,17 +16,19 @@ import asyncio
 import contextlib
 import json
 import logging
+import re
 import socket
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
+from garage_lite.appliance.disk_job import DiskJobRunner
 from garage_lite.appliance.disk_watch import DiskWatch
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.mdns import advertising_mdns
@@ -54,6 +57,7 @@ from garage_lite.core.errors import (
     StorageFailed,
     Unavailable,
 )
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_address, without_scheme
@@ -74,6 +78,7 @@ from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.program import notify_launcher
+from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
@@ -185,6 +190,7 @@ async def _serve(
         )
         await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
         notifier.ready("Starting the node")
+        await appliance.disk_jobs.load()
         await appliance.remounts.start_requested()
         await appliance.jobs.start_requested()
         await appliance.resume()
@@ -193,6 +199,8 @@ async def _serve(
         await stop.enter_async_context(in_background(appliance.disk_watch.run()))
         await stop.enter_async_context(in_background(appliance.update_mounts()))
         await stop.enter_async_context(in_background(appliance.remounts.run()))
+        await stop.enter_async_context(appliance.disk_jobs.running())
+        await stop.enter_async_context(in_background(appliance.jobs.follow_move()))
         await stopping.wait()
         log.info("Stopping")
         notifier.stopping()
@@ -243,7 +251,8 @@ class Appliance:
         self._restart = restart
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
-        self.jobs = JobRunner(Host(), self.settings, self._resume_after_job)
+        self.disk_jobs = DiskJobRunner(Host(), self.settings, self)
+        self.jobs = JobRunner(Host(), self.settings, self.resume, self.disk_jobs)
         privileged = PrivilegedClient(options.caretaker)
         self.remounts = Remounts(
             self._files, options.directory, SystemClock(), privileged, self, alerts.tell
@@ -255,16 +264,39 @@ class Appliance:
 
     @property
     def is_working_offline(self) -> bool:
-        return self.jobs.uses_files or self.restorer.progress is not None
+        return self._is_held_by_job or self.restorer.progress is not None
 
     def restart_now(self) -> bool:
         if self._notifier.is_supervised:
             self._restart()
         return self._notifier.is_supervised
 
-    async def _resume_after_job(self) -> bool:
-        await self.resume()
-        return self._running is not None
+    @property
+    def _is_held_by_job(self) -> bool:
+        return self.jobs.uses_files or self.disk_jobs.uses_files
+
+    async def stop_for_job(self) -> bool:
+        """A new process also ends the calls that hang on a failing disk, so that is preferred."""
+        async with self._lock:
+            if self._running is not None and self._restart_soon():
+                return False
+            await self.stop()
+            self.failure = ""
+            return True
+
+    async def call_node(self, operation: str, body: dict[str, Any]) -> Any:
+        if self._running is None or (node := self._console_listeners.console.node) is None:
+            return None
+        return await node.admin.operations[operation].run(node.admin, AdminFields(body))
+
+    def backup_folders(self) -> list[str]:
+        disks = () if self._node is None else self._node.disks
+        return [disk.path for disk in disks if disk.role is DiskRole.BACKUP]
+
+    async def release_disk(self, mount: str) -> bool:
+        if (match := re.fullmatch(r".*/disk-([0-9a-f]{8})", mount)) is not None:
+            await PrivilegedClient(self._options.caretaker).call("release_disk", mount=match[1])
+        return match is not None
 
     @property
     def s3_port(self) -> int:
@@ -298,6 +330,7 @@ class Appliance:
         return await asyncio.to_thread(suggest_locations, self._files, self._options.directory)
 
     async def probe(self, path: str) -> DataLocation:
+        await self.disk_jobs.mark_old_metadata(path)
         return await asyncio.to_thread(
             probe_location, self._files, path, self._entropy, SystemClock()
         )
@@ -318,7 +351,7 @@ class Appliance:
                 # reports a file that can't be read.
                 with contextlib.suppress(ConfigError):
                     origin_check.set_public_url((await self.settings.addresses()).console)
-                if self.jobs.uses_files:
+                if self._is_held_by_job:
                     return
                 if self.remounts.obstacle:
                     self.failure, self.is_damaged = self.remounts.obstacle, False
@@ -360,6 +393,7 @@ class Appliance:
                 log.warning("The data disk's mount unit was not updated: %s", refused.message)
 
     async def abandon_node(self) -> None:
+        await self.disk_jobs.cancel()
         async with self._lock:
             self.disk_watch.stop_waiting()
             if self._running is None and self._files.exists(self._config_path):

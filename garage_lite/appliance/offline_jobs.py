@@ -1,24 +1,28 @@
-"""Runs the jobs that need a stopped node: the repair of its files, and their move to another disk.
+"""Runs the repair of the node's files, which needs a stopped node.
 
 A process starts its node only once. If the node is running, the request is therefore saved in
 a job file, and the next process runs the job before it starts the node. The file is marked when
 the job begins, so a job that crashes is reported and not repeated.
+
+An earlier release may have left the request for a move there. That becomes a disk job.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from garage_lite.appliance.data_locations import DATA
+from garage_lite.appliance.disk_job import DiskJobRunner
 from garage_lite.appliance.settings import SettingsFile, appliance_flags
 from garage_lite.config import Config, load
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.errors import Conflict, DataDirError
+from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.findings import Severity
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
@@ -28,9 +32,6 @@ from garage_lite.server.volumes import require_access
 from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import OfflineJob
 
-if TYPE_CHECKING:
-    from garage_lite.appliance.disk_move import DiskMove
-
 log = logging.getLogger(__name__)
 
 REQUEST_NAME: Final = "offline-job"
@@ -39,23 +40,26 @@ _STOP_SECONDS: Final = 1.0
 
 
 class JobRunner:
-    """The appliance's `OfflineJobs`. `start_node` returns whether the node runs."""
+    """The appliance's `OfflineJobs`."""
 
     def __init__(
-        self, host: Host, settings: SettingsFile, start_node: Callable[[], Awaitable[bool]]
+        self,
+        host: Host,
+        settings: SettingsFile,
+        start_node: Callable[[], Awaitable[None]],
+        disk_jobs: DiskJobRunner,
     ) -> None:
         self._host, self._settings, self._start_node = host, settings, start_node
+        self._disk_jobs, disk_jobs.is_repairing = disk_jobs, lambda: self.uses_files
         self._files = JobFiles(host.files, settings.path.rpartition("/")[0])
         self._runner = WorkerRunner(host.clock, clock_is_sane=bool)  # Nothing is scheduled.
-        self._moved: DiskMove | None = None
+        self._has_move = False
         self.running: Job | None = None
         self.job: OfflineJob | None = None
         self.uses_files = False
         """Whether a job works on the node's files, so that the node must not start."""
 
     async def request(self, job: OfflineJob) -> bool:
-        if job.kind == "move":
-            await asyncio.to_thread(self._plan_move, job.target)
         if self.job is not None and self.job.state is JobState.RUNNING:
             raise Conflict("Another repair or move is running.")
         await self._save(job, "requested")
@@ -63,9 +67,10 @@ class JobRunner:
         return self._settings.restart()
 
     def start(self, job: OfflineJob) -> None:
-        if self.job is None or self.job.state is not JobState.RUNNING:
+        is_free = self.job is None or self.job.state is not JobState.RUNNING
+        if is_free and not self._disk_jobs.uses_files:
             job.state, self.job = JobState.RUNNING, job
-            self.uses_files, self._moved = True, None
+            self.uses_files = True
             work, finish = partial(self._work, job), partial(self._finish, job)
             self.running = Job(job.kind, work, finish, expected=(OSError,), is_cooperative=True)
             self._runner.start_job(self.running)
@@ -75,8 +80,10 @@ class JobRunner:
         try:
             if (saved := await self._files.read(REQUEST_NAME)) is None:
                 return
-            job = OfflineJob(saved["kind"], saved["target"])
-            if saved["state"] == "requested":
+            job = OfflineJob(saved["kind"])
+            if (job.kind, saved["state"]) == ("move", "requested"):
+                await self._request_move(job, saved["target"])
+            elif saved["state"] == "requested":
                 self.start(job)
             else:
                 job.state, job.results, self.job = JobState.FAILED, ["interrupted"], job
@@ -84,9 +91,22 @@ class JobRunner:
         except (OSError, ValueError, KeyError, TypeError) as error:
             log.error("%s.json can't be used: %s", REQUEST_NAME, error)
 
-    def cancel(self) -> None:
-        if self.running is not None:
-            self.running.cancel()
+    async def _request_move(self, job: OfflineJob, target: str) -> None:
+        begun = self._disk_jobs.job
+        try:
+            if begun is None or begun.plan.target != f"{target}/{DATA}":
+                await self._disk_jobs.request(await self._disk_jobs.plan("", target))
+            self._has_move = True
+        except (GarageLiteError, OSError) as error:
+            log.error("The move failed: %s", error)
+            job.state, job.failure, self.job = JobState.FAILED, str(error), job
+            await self._files.remove(REQUEST_NAME)
+
+    async def follow_move(self) -> None:
+        """Remove an earlier release's request for a move once the disk job has ended."""
+        if self._has_move:
+            await self._disk_jobs.wait()
+            await self._files.remove(REQUEST_NAME)
 
     async def stop(self) -> None:
         await self._runner.stop(_STOP_SECONDS)
@@ -94,39 +114,30 @@ class JobRunner:
     async def _work(self, job: OfflineJob) -> None:
         assert self.running is not None
         await self._save(job, "running")
-        run = self._move if job.kind == "move" else self._repair
-        await asyncio.to_thread(run, job, self.running.check_canceled)
+        await asyncio.to_thread(self._repair, job, self.running.check_canceled)
 
     async def _finish(self, job: OfflineJob, state: JobState, error: str | None) -> None:
-        if state is JobState.CANCELED:
-            job.results.append("canceled")
         if error is not None:
             log.error("The %s failed: %s", job.kind, error)
         job.failure, self.uses_files = error or "", False
         try:
-            is_running = await self._start_node()
-            if self._moved is not None:
-                job.results.append(await self._clean_up(self._moved) if is_running else "old_kept")
+            await self._start_node()
             await self._files.remove(REQUEST_NAME)
         finally:
             job.state = state
 
-    async def _clean_up(self, move: DiskMove) -> str:
-        try:
-            await asyncio.to_thread(move.remove_old)
-        except OSError as error:
-            log.warning("The old files in %s can't be deleted: %s", move.old, error)
-            return "old_left"
-        return "old_deleted"
-
     async def _save(self, job: OfflineJob, state: str) -> None:
-        saved = {"kind": job.kind, "target": job.target, "state": state}
+        saved = {"kind": job.kind, "target": "", "state": state}
         await self._files.save(REQUEST_NAME, saved)
 
     def _config(self) -> Config:
         """Load the configuration. Raises DataDirError if a disk is missing, because a repair would
         take its files for lost."""
         config = load(self._settings.path, appliance_flags())
+        job, files = self._disk_jobs.job, self._host.files
+        new = "" if job is None or job.is_emptying else job.plan.target
+        if new and files.exists(new) and not files.names(new):  # The node has yet to start on it.
+            config = replace(config, data_dir=tuple(d for d in config.data_dir if d.path != new))
         markers = (f"{each.path}/{MARKER_NAME}" for each in config.data_dir)
         for path in (f"{config.metadata_dir}/{METALOG}", *markers):
             if not self._host.files.exists(path):
@@ -164,27 +175,3 @@ class JobRunner:
             job.results.append("unrepairable")
         if not checks:
             job.results.append("maybe_lost" if result.warnings else "sound")
-
-    def _plan_move(self, target: str) -> DiskMove:
-        from garage_lite.appliance.disk_move import DiskMove  # imported on first use
-
-        return DiskMove(self._host, self._settings.read(), target)
-
-    def _move(self, job: OfflineJob, check_canceled: Callable[[], None]) -> None:
-        def report(percent: int) -> None:
-            check_canceled()
-            job.percent = percent
-
-        with locked(self._config().metadata_dir):
-            move, before = self._plan_move(job.target), self._settings.read()
-            try:
-                move.copy(report)
-                self._settings.replace(move.edit(before))
-            except Exception:
-                # The disk may be gone. The next move to it removes an unfinished copy.
-                with contextlib.suppress(OSError):
-                    if self._settings.read() == before:
-                        move.discard()
-                raise
-        job.results.append("moved")
-        self._moved = move

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from garage_lite.appliance.config_edit import read_settings, with_setting
 from garage_lite.appliance.data_locations import DATA, METADATA
+from garage_lite.appliance.disk_plan import directories
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME, marker_node
@@ -49,10 +50,13 @@ class SettingsFile:
             text = with_setting(text, "", "rpc_public_addr", addresses.peers)
             return with_setting(text, "console", "public_url", addresses.console)
 
-        await self._change(edit)
+        await self.change(edit)
+
+    async def data_directories(self) -> list[str]:
+        return [each.path for each in directories(await asyncio.to_thread(self.read))[1]]
 
     async def add_data_directory(self, path: str) -> None:
-        await self._change(lambda text: self._with_data_directory(text, path))
+        await self.change(lambda text: self._with_data_directory(text, path))
 
     def _with_data_directory(self, text: str, path: str) -> str:
         """Add the directory for blocks below `path`. Each disk's share follows its size."""
@@ -78,7 +82,8 @@ class SettingsFile:
         marker = read_whole(self._files, f"{directory}/{MARKER_NAME}", 4 * KIB) or b""
         return marker_node(marker.decode("utf-8", "replace"))
 
-    async def _change(self, edit: Callable[[str], str]) -> None:
+    async def change(self, edit: Callable[[str], str]) -> None:
+        """Replace the text by what `edit` returns for it. `edit` may block."""
         async with self._lock:
             await asyncio.to_thread(lambda: self.replace(edit(self.read())))
 

@@ -15,3 +15,8 @@ def typed_path(text: str) -> str:
     """
     path = os.path.expanduser(re.sub(r"^\$(HOME|\{HOME\})(?=/|$)", "~", trim(text)))
     return text if path in (text, "") or os.path.lexists(text) else path
+
+
+def absolute_path(text: str) -> str:
+    """Like `typed_path`, and resolve a relative path against the working directory."""
+    return os.path.abspath(typed_path(text))

@@ -167,6 +167,14 @@ class Disks:
         self.make_folder(f"{path}/{FOLDER}", has_owners=True)
         return path
 
+    def release(self, mount: str) -> None:
+        """Unmount a data disk for good, also if it is not connected. `mount` is the end of its
+        mount point's name. Its files stay. Raises Refused or OSError."""
+        unit = f"{systemd_escape(self._path(mount))}.mount"
+        if unit in self.system.names(UNITS):
+            self.run_checked("systemctl", "disable", "--now", unit, seconds=MOUNT_SECONDS_MAX)
+            self.system.remove(f"{UNITS}/{unit}")
+
     def make_folder(self, folder: str, *, has_owners: bool) -> None:
         """Create a folder on a mounted disk, and give it to the node's user. Raises Refused."""
         # This process's sandbox may see the disk as read-only, so systemd runs the commands.

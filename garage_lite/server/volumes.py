@@ -32,6 +32,7 @@ from garage_lite.core.disk.lsm.recovery import (
     snapshot_folders,
 )
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX
+from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
 from garage_lite.core.ports import Files
@@ -71,6 +72,7 @@ def require_metadata(files: Files, config: Config) -> None:
     Raises OSError if a directory can't be read.
     """
     check_directory(config.metadata_dir)
+    refuse_moved_metadata(files, config.metadata_dir)
     if has_metadata(files, config):
         return
     refuse_unfinished_restore(files, config.metadata_dir)

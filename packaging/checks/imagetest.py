@@ -236,10 +236,12 @@ class Box:
         """Submit a page of the wizard."""
         return self.post(f"/setup/{page}", FORM, urllib.parse.urlencode(fields), 303)
 
-    def run_job(self, kind: str, result: bytes, **fields: str) -> None:
+    def job_form(self, **fields: str) -> str:
+        return urllib.parse.urlencode({**fields, "password": self.password})
+
+    def run_job(self, kind: str, result: bytes) -> None:
         """Start a job for which the node restarts, and wait until its page shows `result`."""
-        form = urllib.parse.urlencode({**fields, "password": self.password})
-        self.post(f"/maintenance/{kind}", FORM, form, 200)
+        self.post(f"/maintenance/{kind}", FORM, self.job_form(), 200)
         self.until(f"the {kind} ends", lambda: result in self.get("/maintenance").body)
         self.until_node()
 
@@ -379,9 +381,10 @@ def check_replugged_disk(box: Box) -> None:
 def check_offline_jobs(box: Box) -> None:
     """The console moves the data from the USB disk to the system disk, and checks its metadata."""
     place = found(rb'name="place" value="(/var/lib/[^"]+)"', box.get("/maintenance/move").body)
-    box.run_job("move", b"The old files were deleted", place=place)
-    left = box.run("find /srv/disk-* -type f")
-    require(left == "", f"files remain on the old disk: {left}")
+    box.post("/maintenance/move", FORM, box.job_form(place=place), 200)
+    box.until("the move ends", lambda: b'"is_unmounted": true' in box.get("/api/box/disk-job").body)
+    left = box.run("grep /srv/disk- /proc/mounts || true")
+    require(left == "", f"the old disk is still mounted: {left}")
     box.run_job("repair", b"No damage was found")
     print("  the console moves the data to another disk, and runs a repair", flush=True)
 

@@ -26,7 +26,7 @@ def test_one_line_changes() -> None:
     assert with_setting(TEXT, "new", "a", "") == TEXT
 
 
-@pytest.mark.parametrize("text", ['a = [\n"1",\n]\n', '"a" = "1"\n', "a = \n"])
+@pytest.mark.parametrize("text", ["a = [\n[1],\n]\n", '"a" = "1"\n', "a = \n"])
 def test_an_unusual_layout_is_refused(text: str) -> None:
     with pytest.raises(ConfigError):
         with_setting(text, "", "a", "x")

@@ -4,57 +4,20 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 from pathlib import Path
 
-import pytest
 from playwright.sync_api import Browser, expect
 
 from garage_lite.appliance.disk_watch import DISK_GONE_STATUS
 from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_COPY
 from garage_lite.updates.program import START_AGAIN
-from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
-from tests.e2e.client import Client
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.e2e.rescue import look
-from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.waiting import until
+from tests.e2e.supervised import box, ended_with, machine, store_a_file, wait_for
+from tests.privileged.host import SimBox
 
-
-@pytest.fixture
-def machine():
-    return SimBox(SimDisk("sda", model="<b>New</b> disk"), with_folders=True)
-
-
-@pytest.fixture
-def box(tmp_path, machine, monkeypatch):
-    """An appliance that believes that systemd runs it. The tests restart it in systemd's place."""
-    found = ConsoleAppliance(tmp_path)
-    privileged = SimPrivilegedService(
-        found.caretaker, machine, {os.getuid()}, mounts=str(tmp_path / "srv"), idle=900
-    )
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-        manager.bind("")
-        monkeypatch.setenv("NOTIFY_SOCKET", f"@{manager.getsockname()[1:].decode()}")
-        found.start()
-        try:
-            found.setup_code()
-            found.process.send_signal(signal.SIGHUP)  # before the setup, it must not be fatal
-            found.set_up(finish=True)
-            yield found
-        finally:
-            found.kill()
-            privileged.end()
-
-
-def ended_with(box, status):
-    assert box.process.wait(START_SECONDS_MAX) == status, box.log_tail()
-    box.kill()
-
-
-def wait_for(box, path, status, headers):
-    until(lambda: box.ask(path, headers)[0] == status, pause=0.05, log=box.log_tail)
+__all__ = ["box", "machine"]
 
 
 def test_the_settings_replace_a_shell(
@@ -116,13 +79,6 @@ def test_the_settings_replace_a_shell(
     assert (added / "data" / "garage-lite-marker").exists()
 
 
-def store_a_file(box):
-    client = Client(box)
-    path, content = f"{client.bucket('photos')}/content", bytes(range(256)) * 1000
-    assert client.call("PUT", path, content, key="a").status == 200
-    return lambda: Client(box).call("GET", path, key="a").body == content
-
-
 def test_damaged_metadata_is_repaired_from_the_failure_page(
     browser: Browser, box: ConsoleAppliance
 ) -> None:
@@ -152,32 +108,6 @@ def test_damaged_metadata_is_repaired_from_the_failure_page(
         expect(page.get_by_text("a new manifest was written").first).to_be_visible()
         look(page, "repair-result")
     assert is_readable()
-
-
-def test_the_node_moves_to_another_disk(
-    browser: Browser, box: ConsoleAppliance, machine: SimBox
-) -> None:
-    is_readable, cookie = store_a_file(box), box.log_in()
-    with opened(browser) as (page, watched):
-        page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": box.url}])
-        page.goto(f"{box.url}/#/settings/system")
-        expect(page.get_by_role("link", name="Repair the metadata")).to_be_visible()
-        page.get_by_role("link", name="Move to another disk").click()
-        page.get_by_role("radio", name="<b>New</b> disk").check()
-        page.get_by_label("Password").fill(PASSWORD)
-        look(page, "move")
-        watched.tolerated.append("net::ERR_")  # the restart may overtake the next page's icon
-        page.get_by_role("button", name="Start the move").click()
-        ended_with(box, START_AGAIN)
-        box.start()
-        wait_for(box, "/v2/GetClusterHealth", 200, {"Cookie": f"gl_s={cookie}"})
-        page.goto(box.url)
-        expect(page.get_by_text("The old files were deleted.")).to_be_visible()
-        look(page, "move-result")
-        page.get_by_role("link", name="Back to the console").click()
-        expect(page.get_by_role("navigation", name="Main")).to_be_visible()
-    assert is_readable() and not list(box.storage.iterdir())
-    assert f"{machine.disks['sda'].mounted}/garage-lite/meta" in box.config.read_text()
 
 
 def test_the_node_follows_its_disk(box: ConsoleAppliance, tmp_path: Path) -> None:

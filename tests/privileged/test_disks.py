@@ -157,6 +157,15 @@ def test_a_disk_of_another_box_is_mounted_as_it_is() -> None:
         found.mount(id_of(found, "sdb"))
 
 
+def test_a_released_disk_is_no_longer_mounted() -> None:
+    box, found = disks(SimDisk("sda"))
+    mount = found.format(id_of(found, "sda"), "").rpartition("-")[2]
+    found.release(mount)
+    found.release(mount)
+    box.plug(box.unplug("sda"))
+    assert not box.files and [disk.state for disk in found.all()] == ["ours"]
+
+
 def test_a_data_disk_is_mounted_again_when_it_is_plugged_in_again() -> None:
     box, found = disks(SimDisk("sda"))
     path = found.format(id_of(found, "sda"), "")

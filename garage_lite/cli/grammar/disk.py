@@ -6,6 +6,12 @@ from garage_lite.cli.grammar.arguments import ALL_NODES, ON_NODE
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
 DISK: Final = Positional("DISK", "Disk: a path that `disk list` shows, or its mount point")
+_JOB_OPTIONS: Final = (
+    flag("--gone", "The disk is gone for good: take its data from other nodes or a backup"),
+    flag("--yes", "Confirm --gone"),
+    flag("--no-wait", "Return once the job has started"),
+    flag("--keep-metadata", "Move only the data, even if the disk also holds the metadata"),
+)
 
 COMMANDS: Final = (
     command(
@@ -23,27 +29,33 @@ COMMANDS: Final = (
         run="remote.disks:acknowledge",
     ),
     command(
+        "disk replace",
+        "Move a disk's data and metadata to a new disk, so that it can be unplugged",
+        Positional("OLD", DISK.about, kind="file"),
+        Positional("NEW", "An existing folder on the new disk", kind="file"),
+        *_JOB_OPTIONS,
+        run="remote.disk_replace:replace",
+    ),
+    command(
         "disk remove",
         "Move a disk's data to the other disks, so that it can be unplugged",
         DISK,
         value_option("--to", "DISK", "Fill this disk first"),
-        flag("--gone", "The disk is gone for good: take its data from other nodes or a backup"),
-        flag("--yes", "Confirm --gone"),
-        flag("--no-wait", "Return once the job has started"),
+        *_JOB_OPTIONS,
         ON_NODE,
-        run="remote.disk_jobs:remove",
+        run="remote.disk_replace:remove",
     ),
     command(
         "disk cancel",
         "Stop emptying a disk, and use it again",
         DISK,
         ON_NODE,
-        run="remote.disk_jobs:cancel",
+        run="remote.disk_replace:cancel",
     ),
     command(
         "disk status",
         "Show the progress or the outcome of emptying a disk",
         ON_NODE,
-        run="remote.disk_jobs:status",
+        run="remote.disk_replace:status",
     ),
 )

@@ -13,20 +13,24 @@ from garage_lite.units import format_size
 DiskJob = dict[str, Any]
 
 _REMEDIES: Final = {
-    "metadata": "the metadata in {}. Stop the node, move that directory and change metadata_dir",
+    "metadata": "the metadata in {}. Run `garage-lite disk remove` for that on its machine",
     "data": "the data directory {}. Remove that too",
     "backup": "the backup in {}. Choose another destination",
 }
 
 
-async def remove(context: Context, api: Api) -> int:
-    """The exit code is 1 if the job did not finish, or if files are lost."""
-    values = context.values
-    if values["gone"] and not values["yes"]:
+def require_confirmation(context: Context) -> None:
+    if context.values["gone"] and not context.values["yes"]:
         raise CommandFailed(
             "This gives up all data that is still on the disk. Files that no other node or backup "
             "has are lost. Nothing was changed. Add --yes to go on."
         )
+
+
+async def remove(context: Context, api: Api) -> int:
+    """The exit code is 1 if the job did not finish, or if files are lost."""
+    values = context.values
+    require_confirmation(context)
     body = {"disk": values["disk"], "target": values["to"], "gone": values["gone"]}
     job = await api.on_node("RemoveDisk", body, node=values["node"])
     if values["no_wait"] and _is_running(job):
@@ -48,7 +52,7 @@ async def follow_job(api: Api, job: DiskJob, node: str | None) -> int:
         job,
         _is_running,
         refresh,
-        _progress,
+        progress,
         logged=True,
         interrupted="The job continues on the node. `garage-lite disk cancel` stops it.",
         unreachable="{}. The job continues when the node runs. See `garage-lite disk status`.",
@@ -77,7 +81,7 @@ def _is_running(job: DiskJob) -> bool:
     return job["state"] in ("running", "waiting")
 
 
-def _progress(job: DiskJob) -> str:
+def progress(job: DiskJob) -> str:
     text = f"{format_size(job['bytesDone'])} of {format_size(job['bytesTotal'])} copied"
     if job["phase"] == "retrying":
         text += ", reading bad areas again"
@@ -94,7 +98,7 @@ def print_job(job: DiskJob) -> None:
 def _outcome(job: DiskJob) -> list[str]:
     path = job["path"]
     if _is_running(job):
-        return [f"Emptying {path}: {_progress(job)}"]
+        return [f"Emptying {path}: {progress(job)}"]
     if job["state"] == "canceled":
         return [f"Emptying {path} was canceled."]
     if job["state"] != "finished":

@@ -27,6 +27,7 @@ from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_la
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
 from garage_lite.core.disk.monitor import Disks
+from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
@@ -452,6 +453,7 @@ async def stopped_node(
     async with threads(1) as (run, stack):
         with _explaining_errors():
             refuse_unfinished_restore(host.files, config.metadata_dir)
+            refuse_moved_metadata(host.files, config.metadata_dir)
             key = await run(load_node_key, host.files, config.metadata_dir)
             directory = f"{config.metadata_dir}/{METALOG}"
             if key is None or not host.files.exists(directory):

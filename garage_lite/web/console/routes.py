@@ -48,6 +48,7 @@ from garage_lite.web.console.wizard import (
     connect,
     location,
     offline_jobs,
+    replace_disk,
     restore,
     storage,
 )
@@ -72,6 +73,7 @@ MODULES: Final = (
     addresses,
     add_disk,
     offline_jobs,
+    replace_disk,
     backups,
     unused_disks,
     audit,

@@ -65,6 +65,15 @@ def locked(directory: str, *, to_write: bool = True, to_serve: bool = False) -> 
         yield
 
 
+def is_locked(directory: str) -> bool:
+    """Return whether a process is in `locked` for the directory. Raises OSError."""
+    try:
+        with (Path(directory) / "lock").open("rb") as file:
+            return not try_lock(file.fileno(), shared=True)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+
+
 def wait_for_lock(descriptor: int) -> None:
     """Lock an open file or directory until it is closed, if its file system has such locks."""
     try:

@@ -41,7 +41,9 @@ def _console_page(ctx: RequestContext) -> web.StreamResponse:
 
 
 def _has_job(machine: Machine) -> bool:
-    """Return whether a repair or move is running, or its outcome has not been shown yet."""
+    """Return whether a job keeps the node stopped, or a repair's outcome is still to be shown."""
+    if machine.disk_jobs.uses_files:
+        return True
     job = machine.jobs.job
     return job is not None and job.state is not JobState.WAITING and not job.is_seen
 
@@ -57,13 +59,28 @@ def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
     body = (
         f"{notice(ctx.message(machine.failure), 'bad')}"
         f'<form method="post" action="/setup/retry">{button(t("setup.retry"))}</form>'
-        f"{repair}"
+        f"{repair}{_replace_offer(ctx, machine)}"
         f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(t('setup.gone_hint'))}</p>"
         f'<form method="post" action="/setup/again">{button(t("setup.again"), "")}</form></details>'
     )
     if ctx.console.privileged is not None and ctx.console.files.exists(ctx.console.privileged.path):
         body += f'<p><a href="/api/box/report" download>{escape(t("machine.report"))}</a></p>'
     return document(ctx, t("setup.stopped"), body, status=503, back="/")
+
+
+def _replace_offer(ctx: RequestContext, machine: Machine) -> str:
+    t, job, body = ctx.t, machine.disk_jobs.job, ""
+    if job is not None and job.is_running:
+        return (
+            f"<p>{escape(t('replace.needs_node', path=job.plan.disk))}</p>"
+            f'<form method="post" action="/maintenance/cancel">{button(t("cancel"), "")}</form>'
+        )
+    if job is not None and job.failure and not job.is_seen:
+        body = notice(t("replace.failed", path=job.plan.disk, why=job.failure), "bad")
+    return (
+        f"{body}<p>{escape(t('replace.stopped_hint'))}</p>"
+        f'<p><a class="button" href="/maintenance/move">{escape(t("replace.move"))}</a></p>'
+    )
 
 
 async def retry(ctx: RequestContext) -> web.StreamResponse:

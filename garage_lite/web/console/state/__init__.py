@@ -8,4 +8,5 @@ traffic_history   traffic samples for the overview charts
 update_methods    how this installation takes an update
 wizard_state      the setup wizard's saved progress
 machine           interface through which the wizard sets up the machine
+disk_job          the replacement or removal of an appliance's disk
 """

@@ -13,6 +13,7 @@ from typing import Protocol
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.web.console.state.disk_job import DiskJobs
 
 GIB = 2**30
 
@@ -32,7 +33,8 @@ class DataLocation:
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
-    key: "readonly", "permission", "small", "occupied", "missing", "broken" or "restoring"."""
+    key: "readonly", "permission", "small", "occupied", "missing", "broken", "restoring",
+    "replaced" or "unfinished_copy"."""
     device: str = ""
     """The disk's name under /dev, such as sda, or "" if it is unknown."""
     speed: int = 0
@@ -180,6 +182,8 @@ class MachineSettings(Protocol):
 
     async def set_addresses(self, addresses: Addresses) -> None: ...
 
+    async def data_directories(self) -> list[str]: ...
+
     async def add_data_directory(self, path: str) -> None:
         """Store blocks below `path` too."""
         ...
@@ -195,11 +199,8 @@ class OfflineJob:
     """A job that needs a stopped node."""
 
     kind: str
-    """Either "repair" or "move"."""
-    target: str = ""
-    """The directory that a move fills."""
+    """Either "repair", or "move" for the outcome of a request that an earlier release has left."""
     state: JobState = JobState.WAITING
-    percent: int = 0
     failure: str = ""
     results: list[str] = field(default_factory=list)
     """The suffixes of the translation keys that describe the outcome."""
@@ -225,8 +226,6 @@ class OfflineJobs(Protocol):
     def start(self, job: OfflineJob) -> None:
         """Run the job in the background, unless one is running. The node must not be running."""
         ...
-
-    def cancel(self) -> None: ...
 
 
 class Machine(Protocol):
@@ -273,6 +272,9 @@ class Machine(Protocol):
 
     @property
     def jobs(self) -> OfflineJobs: ...
+
+    @property
+    def disk_jobs(self) -> DiskJobs: ...
 
     @property
     def restorer(self) -> Restorer: ...

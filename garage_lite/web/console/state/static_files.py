@@ -62,6 +62,7 @@ DEFERRED_TEXTS: Final = (
     "policy.",
     "presets.",
     "purge.",
+    "replace.",
     "rescue.",
     "retrieve.",
     "rewind.",

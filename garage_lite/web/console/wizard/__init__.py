@@ -6,7 +6,8 @@ updates           the question about automatic updates in step 1
 storage           step 2: data directory and capacity
 disks             whole disks as options in step 2
 add_disk          adds a data disk to a node that is set up
-offline_jobs      repairs such a node's files, or moves them to another disk
+offline_jobs      repairs such a node's files
+replace_disk      replaces or removes one of its disks
 cluster           step 3: create, join or restore
 location          step 4: name and zone; starts the node
 bucket            step 5: first bucket and access key

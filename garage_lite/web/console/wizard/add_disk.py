@@ -62,7 +62,7 @@ async def _disks_page(
         f"<p>{escape(t('machine.disk_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
         f"{await backup_advice(ctx)}"
         f"{form if tiles else notice(t('machine.disk_none'))}"
-        f'<p><a href="/#/settings/system">{escape(t("machine.back"))}</a></p>'
+        f'<p><a href="/#/settings/disks">{escape(t("machine.back"))}</a></p>'
     )
     return document(ctx, t("machine.disk_title"), body, status=400 if wrong else 200, back="/disks")
 

@@ -16,6 +16,7 @@ import { BackupBrowser } from "./settings/backup/browse.js";
 import { Backup } from "./settings/backup/card.js";
 import { Bandwidth } from "./settings/bandwidth.js";
 import { ClusterKey } from "./settings/cluster-key.js";
+import { Disks } from "./settings/disks.js";
 import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
 import { DynamicDns } from "./settings/dynamic-dns.js";
 import { Friends } from "./settings/friends.js";
@@ -31,6 +32,7 @@ import { Update } from "./settings/update.js";
 const THEMES = ["", "light", "dark"];
 const PAGES = {
   backups: [Backup, Friends, Kit, TransferLink],
+  disks: [Disks],
   network: [DomainCard, Addresses, DynamicDns, Bandwidth],
   alerts: [Alerts, Heartbeat, NotificationTargets],
   security: [UserName, Password, Logins, NewBuckets, ClusterKey, Audit],

@@ -22,7 +22,7 @@ function topic({ kind, detail }) {
   return detail?.destination && ["backup_failed", "backup_overdue"].includes(kind) ? `${kind}_at` : kind;
 }
 
-const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], set_clock: ["settings", "system"], check_clock: ["settings", "system"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings", "alerts"], check_webhook: ["settings", "alerts"], check_mail: ["settings", "alerts"], check_heartbeat: ["settings", "alerts"], save_cluster_key: ["settings"], import_cluster_key: ["settings", "security"], check_update: ["settings", "system"], check_dynamic_dns: ["settings", "network"] };
+const ROUTES = { see_buckets: ["buckets"], set_quota: ["buckets"], expire_old: ["buckets"], add_node: ["nodes"], raise_limit: ["nodes"], replace_disk: ["settings", "disks"], set_clock: ["settings", "system"], check_clock: ["settings", "system"], check_backup: ["settings"], check_offsite_backup: ["settings"], confirm_passphrase: ["settings"], check_mirror: ["buckets", "transfer"], check_target: ["settings", "alerts"], check_webhook: ["settings", "alerts"], check_mail: ["settings", "alerts"], check_heartbeat: ["settings", "alerts"], save_cluster_key: ["settings"], import_cluster_key: ["settings", "security"], check_update: ["settings", "system"], check_dynamic_dns: ["settings", "network"] };
 
 const routeOf = (name, node) => ["bring_back", "see_hurt_files"].includes(name) ? ["nodes", "missing", node] : ROUTES[name];
 
@@ -77,11 +77,11 @@ function Remedy({ action, node, choose }) {
   return html`
     <li><span>${t(`action.${action.name}`, { by: action.by })}
       ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
-      ${route ? html`<a class="button small" href=${to(...route)}>${route[1] === "missing" ? t("do.see_files") : t("do.open", { page: t(`shell.${route[0]}`) })}</a>`
+      ${route ? html`<a class="button small" href=${to(...route)}>${route[1] === "missing" ? t("do.see_files") : route[1] === "disks" ? t("do.see_disks") : t("do.open", { page: t(`shell.${route[0]}`) })}</a>`
         : action.calls.length > 0 && html`<button class="button small" onClick=${choose}>${t(`do.${action.name}`)}</button>`}</li>`;
 }
 
-const LostFiles = ({ names, total }) => html`
+export const LostFiles = ({ names, total }) => html`
   <details open=${total <= 5}><summary>${t("loss.objects", { n: total })}</summary><ul class="names">
     ${names.map((name) => html`<li key=${name}>${name}</li>`)}
     ${total > names.length && html`<li class="soft">${t("loss.more", { n: total - names.length })}</li>`}</ul></details>`;

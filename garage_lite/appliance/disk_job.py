@@ -1,0 +1,410 @@
+"""Replaces or removes a disk of an appliance, from the owner's request to the released mount.
+
+    <directory>/disk-job.json        the latest job, saved before each step
+    <directory>/disk-request.json    a request of the command line, until the appliance takes it
+
+| step    | what happens                                                                      |
+|---------|-----------------------------------------------------------------------------------|
+| prepare | The node stops. Its metadata is copied, and garage.toml gets the new directories. |
+| empty   | The node runs, and empties the old data directory.                                |
+| release | garage.toml loses that directory, and the disk is unmounted.                      |
+
+Every step can be repeated, so the job continues after a power cut. The edit of garage.toml decides
+which metadata counts: before it, a failure discards the copy, and after it nothing is undone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from itertools import filterfalse
+from typing import Any, Final, Protocol, TypeVar
+
+from garage_lite.appliance import disk_plan
+from garage_lite.appliance.data_locations import METADATA
+from garage_lite.appliance.settings import SettingsFile
+from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.moved_metadata import mark_moved, refuse_moved_metadata
+from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
+from garage_lite.core.executor import ThreadPool
+from garage_lite.core.health.disks import STALL_SECONDS
+from garage_lite.core.ports import Files
+from garage_lite.core.tasks import in_background, wait_for_event
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.node import METALOG
+from garage_lite.privileged.protocol import Refused
+from garage_lite.services.backup.host import Host, is_within, parent_of
+from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+JOB_NAME: Final = "disk-job"
+REQUEST_NAME: Final = "disk-request"
+POLL_SECONDS: Final = 1.0
+MOUNT_POLLS: Final = 300
+"""How long the job waits for its disks, which are checked and mounted after a power cut."""
+_UNMARKED_MAX: Final = 16
+_NAMED_MAX: Final = 100
+_UNAVAILABLE: Final = "disk.job.unavailable"
+_ERRORS: Final = (GarageLiteError, AdminError, OSError)
+
+
+class NodeControl(Protocol):
+    """What the job needs from the appliance."""
+
+    async def resume(self) -> None: ...
+
+    async def stop_for_job(self) -> bool:
+        """Stop the node and return True, or return False because the process restarts for that."""
+        ...
+
+    async def call_node(self, operation: str, body: dict[str, Any]) -> Any:
+        """Return the result of an admin operation on this node, or None while it does not run."""
+        ...
+
+    def backup_folders(self) -> list[str]: ...
+
+    async def release_disk(self, mount: str) -> bool:
+        """Unmount a disk and return True, if the appliance has mounted it. Raises Refused."""
+        ...
+
+
+class _Canceled(Exception):
+    """The owner has canceled the job, or the process is stopping."""
+
+
+class DiskJobRunner:
+    """The appliance's `DiskJobs`."""
+
+    def __init__(self, host: Host, settings: SettingsFile, node: NodeControl) -> None:
+        self.job: DiskJob | None = None
+        self.is_repairing: Callable[[], bool] = bool
+        self._host, self._settings, self._node = host, settings, node
+        self._directory = parent_of(settings.path)
+        self._files = JobFiles(host.files, self._directory)
+        self._changed, self._lock, self._is_stopping = asyncio.Event(), asyncio.Lock(), False
+
+    @property
+    def uses_files(self) -> bool:
+        """Whether the node must not start."""
+        return self.job is not None and self.job.is_running and self.job.step is DiskStep.PREPARE
+
+    async def load(self) -> None:
+        try:
+            if (saved := await self._files.read(JOB_NAME)) is not None:
+                self.job = DiskJob.unpack(saved)
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            log.error("%s.json can't be used: %s", JOB_NAME, error)
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        self._is_stopping = False
+        try:
+            async with in_background(self._work()), in_background(self._follow_requests()):
+                yield
+        finally:
+            self._is_stopping = True
+
+    async def describe(self, old: str) -> DiskPlan:
+        text, source = await asyncio.to_thread(self._settings.read), self._settings.path
+        work = partial(disk_plan.describe_disk, self._host, text, source, old)
+        return await _within_deadline(work, old or disk_plan.directories(text)[0])
+
+    async def plan(self, old: str, new: str = "") -> DiskPlan:
+        host, text = self._host, await asyncio.to_thread(self._settings.read)
+
+        def work() -> DiskPlan:
+            plan = disk_plan.plan_disk(host, text, self._settings.path, old, new)
+            check_plan(host, text, plan)
+            return plan
+
+        return await _within_deadline(work, old or disk_plan.directories(text)[0])
+
+    async def request(self, plan: DiskPlan, *, is_gone: bool = False, id: str = "") -> DiskJob:
+        async with self._lock:
+            if (self.job is not None and self.job.is_running) or self.is_repairing():
+                raise Conflict(
+                    coded("replace.busy", "Another disk job or a repair is running. Wait for it.")
+                )
+            text = await asyncio.to_thread(self._settings.read)
+            if plan.target:  # After a restart, it shows that the new disk is mounted.
+                create = partial(make_directory_durably, self._host.files, plan.target)
+                await _within_deadline(create, plan.target)
+            changes = await asyncio.to_thread(disk_plan.changes_to_begin, self._host, text, plan)
+            job = DiskJob(plan, DiskStep.PREPARE if changes else DiskStep.EMPTY, id=id)
+            job.is_gone, job.unmarked = is_gone, self._unmarked(plan)
+            await self._files.save(JOB_NAME, job.pack())
+            self.job = job
+        log.info("The node is giving up the disk of %s", plan.disk)
+        self._changed.set()
+        return job
+
+    def _unmarked(self, plan: DiskPlan) -> dict[str, str]:
+        """Return what the next job takes over of `DiskJob.unmarked`."""
+        before = list(self.job.unmarked.items())[-_UNMARKED_MAX:] if self.job else []
+        return {old: new for old, new in before if old != plan.new_metadata}
+
+    async def cancel(self) -> None:
+        if self.job is not None and self.job.is_running:
+            self.job.is_canceled = True
+            await self._save(self.job)
+            self._changed.set()
+
+    async def dismiss(self) -> None:
+        if self.job is not None and not self.job.is_running:
+            self.job.is_seen = True
+            await self._save(self.job)
+
+    async def wait(self) -> None:
+        """Return when no job is running."""
+        while self.job is not None and self.job.is_running:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS / 10)
+
+    async def mark_old_metadata(self, folder: str) -> None:
+        """Mark the metadata below a folder, if it could not be marked when it moved."""
+        await self._mark(f"{folder}/{METADATA}")
+
+    async def _mark(self, old: str) -> None:
+        if (job := self.job) is None or old not in job.unmarked:
+            return
+
+        def mark(files: Files, new: str) -> None:
+            if files.exists(f"{old}/{METALOG}"):
+                mark_moved(files, old, new)
+            elif not files.exists(parent_of(old)):
+                raise FileNotFoundError(old)  # It may return. An empty folder is another disk.
+
+        with contextlib.suppress(OSError, DataDirError):
+            await _within_deadline(partial(mark, self._host.files, job.unmarked[old]), old)
+            job.unmarked.pop(old, None)
+            await self._save(job)
+
+    async def _follow_requests(self) -> None:
+        path = f"{self._directory}/{REQUEST_NAME}.json"
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            if self._host.files.exists(path):
+                try:
+                    await self._take_request()
+                except (*_ERRORS, ValueError, KeyError, TypeError) as error:
+                    log.error("%s can't be used: %s", path, error)
+                with contextlib.suppress(OSError):
+                    await self._files.remove(REQUEST_NAME)
+
+    async def _take_request(self) -> None:
+        """The command has made the plan, and finds its `id` in the job if that has begun."""
+        asked = await self._files.read(REQUEST_NAME)
+        if "plan" not in asked:
+            await self.cancel()
+        elif self.job is None or self.job.id != asked["id"]:
+            plan = DiskPlan(**asked["plan"])
+            try:
+                await self.request(plan, is_gone=asked["is_gone"], id=asked["id"])
+            except _ERRORS as error:
+                if self.job is not None and self.job.is_running:
+                    raise
+                job = DiskJob(plan, DiskStep.PREPARE, JobState.FAILED, asked["id"])
+                job.failure, job.unmarked = _text(error), self._unmarked(plan)
+                self.job = job
+                await self._save(job)
+
+    async def _work(self) -> None:
+        while True:
+            if self.job is not None and self.job.is_running:
+                await self._run(self.job)
+            else:
+                await self._changed.wait()
+                self._changed.clear()
+
+    async def _run(self, job: DiskJob) -> None:
+        state = JobState.FAILED
+        try:
+            if job.step is DiskStep.PREPARE:
+                await self._prepare(job)
+                await self._advance(job, DiskStep.EMPTY)
+                await self._node.resume()
+            if job.step is DiskStep.EMPTY:
+                await self._empty(job)
+                await self._advance(job, DiskStep.RELEASE)
+            await self._release(job)
+            state = JobState.FINISHED
+        except _Canceled:
+            state = JobState.CANCELED
+        except Exception as error:
+            job.failure = _text(error)
+            is_bug = not isinstance(error, _ERRORS)
+            log.error("%s stays in use: %s", job.plan.disk, job.failure, exc_info=is_bug)
+        was_stopped, job.state = job.step is DiskStep.PREPARE, state
+        await self._save(job)
+        if was_stopped:
+            await self._node.resume()
+
+    async def _advance(self, job: DiskJob, step: DiskStep) -> None:
+        job.step = step
+        await self._save(job)
+
+    async def _save(self, job: DiskJob) -> None:
+        """A step that is not saved is repeated after a restart."""
+        try:
+            await self._files.save(JOB_NAME, job.pack())
+        except OSError as error:
+            log.error("%s.json can't be saved: %s", JOB_NAME, error)
+
+    async def _pause(self) -> None:
+        await wait_for_event(self._changed, POLL_SECONDS)
+        self._changed.clear()
+
+    def _check_canceled(self, job: DiskJob) -> None:
+        if job.is_canceled or self._is_stopping:
+            raise _Canceled
+
+    async def _prepare(self, job: DiskJob) -> None:
+        from garage_lite.appliance.metadata_copy import MetadataCopy  # imported on first use
+
+        if not await self._node.stop_for_job():
+            await asyncio.Event().wait()  # The next process continues.
+        while self.is_repairing():
+            await self._pause()
+        host, plan, text = self._host, job.plan, await asyncio.to_thread(self._settings.read)
+        if not await _in_thread(partial(disk_plan.changes_to_begin, host, text, plan)):
+            return
+        copy = MetadataCopy(host, plan, [each.path for each in disk_plan.directories(text)[1]])
+
+        def report(percent: int) -> None:
+            self._check_canceled(job)
+            job.percent = percent
+
+        def make_copy() -> bool:
+            with copy.lock():
+                job.unreadable = copy.run(report)[:_NAMED_MAX]
+                return copy.commit()
+
+        def edit(text: str) -> str:
+            return disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
+
+        try:
+            await self._wait_for_disks(job)
+            if not await _in_thread(make_copy):
+                job.unmarked[plan.metadata] = plan.new_metadata
+            await self._save(job)
+            await self._settings.change(edit)
+        except Exception:
+            now = await asyncio.to_thread(self._settings.read)
+            if not await _in_thread(partial(disk_plan.changes_to_begin, host, now, plan)):
+                return  # The new file is in place, although its directory could not be synced.
+            job.unmarked.pop(plan.metadata, None)
+            job.unreadable = []
+            with contextlib.suppress(OSError):  # The disk may be gone. The next copy removes it.
+                await _in_thread(copy.discard)
+            raise
+
+    async def _wait_for_disks(self, job: DiskJob) -> None:
+        plan, exists = job.plan, self._host.files.exists
+        needed = [plan.target] if plan.target else []
+        if plan.metadata:
+            needed += [f"{plan.metadata}/{METALOG}", parent_of(plan.new_metadata)]
+        for _ in range(MOUNT_POLLS):
+            self._check_canceled(job)
+            job.awaited = await _in_thread(lambda: next(filterfalse(exists, needed), ""))
+            if not job.awaited:
+                return
+            await self._pause()
+        raise DataDirError(f"{job.awaited} is gone. Was its disk unplugged?")
+
+    async def _empty(self, job: DiskJob) -> None:
+        """Follow the node's own job, which continues by itself after a restart."""
+        while True:
+            answer = await self._node.call_node("GetDiskJobs", {})
+            if answer is None:
+                self._check_canceled(job)
+            elif not job.plan.data or await self._follow_node(job, answer["jobs"]):
+                return
+            await self._pause()
+
+    async def _follow_node(self, job: DiskJob, reports: list[dict[str, Any]]) -> bool:
+        """Start or cancel the node's job as necessary. Return whether it has finished."""
+        report = next((each for each in reversed(reports) if each["path"] == job.plan.data), None)
+        if report is None or not job.is_emptying:  # A report may be that of an earlier job.
+            self._check_canceled(job)
+            job.is_emptying = await self._start_emptying(job)
+            if job.is_emptying:
+                await self._save(job)
+            return False
+        job.report = report
+        if report["state"] == JobState.FAILED:
+            raise DataDirError(report["error"])
+        if report["state"] == JobState.CANCELED:
+            raise _Canceled
+        if job.is_canceled and report["state"] != JobState.FINISHED:
+            try:
+                await self._node.call_node("CancelDiskJob", {"disk": job.plan.data})
+            except (GarageLiteError, AdminError) as error:
+                log.warning("The job can't be canceled: %s", error.message)
+                job.is_canceled = False
+        return bool(report["state"] == JobState.FINISHED)
+
+    async def _start_emptying(self, job: DiskJob) -> bool:
+        """Return False while the old disk is out of reach, unless the owner has given it up."""
+        body = {"disk": job.plan.data, "target": job.plan.target or None}
+        job.awaited = ""
+        try:
+            return await self._node.call_node("RemoveDisk", body) is not None
+        except (GarageLiteError, AdminError) as error:
+            if getattr(error.message, "code", None) != _UNAVAILABLE:
+                raise
+        if job.is_gone:
+            return await self._node.call_node("RemoveDisk", body | {"gone": True}) is not None
+        job.awaited = job.plan.data
+        return False
+
+    async def _release(self, job: DiskJob) -> None:
+        host, plan = self._host, job.plan
+        await self._settings.change(
+            lambda text: disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
+        )
+        await self._mark(plan.metadata)
+        while await self._node.call_node("GetDiskJobs", {}) is None:  # It knows the backups.
+            await self._pause()
+        job.backups = [path for path in self._node.backup_folders() if is_within(path, plan.disk)]
+        try:
+            mount = plan.disk if plan.is_whole_disk and not job.backups else ""
+            job.is_unmounted = await self._node.release_disk(mount)
+        except Refused as refused:
+            log.warning("%s can't be unmounted: %s", plan.disk, refused.message)
+        log.info("The node no longer uses %s", plan.disk)
+
+
+def check_plan(host: Host, text: str, plan: DiskPlan) -> None:
+    """Raise GarageLiteError if an appliance can't follow a plan. This blocks."""
+    if disk_plan.is_copied(host, plan):  # garage.toml was changed back by hand
+        refuse_moved_metadata(host.files, plan.metadata)
+    text = disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
+    disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
+
+
+def _text(error: Exception) -> str:
+    return error.message if isinstance(error, GarageLiteError | AdminError) else str(error)
+
+
+async def _in_thread(work: Callable[[], T]) -> T:
+    """Run a call that a disk may block for ever on a thread of its own."""
+    thread = ThreadPool(1, "disk-job")
+    try:
+        return await asyncio.get_running_loop().run_in_executor(thread, work)
+    finally:
+        thread.shutdown(wait=False)
+
+
+async def _within_deadline(work: Callable[[], T], path: str) -> T:
+    try:
+        async with asyncio.timeout(STALL_SECONDS):
+            return await _in_thread(work)
+    except TimeoutError:
+        raise disk_plan.no_answer(path) from None

@@ -1,0 +1,306 @@
+"""Works out what replacing or removing a disk involves, and how garage.toml changes.
+
+The functions that take a `Host` block. They change nothing, and read no file on the old disk.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from garage_lite.appliance.config_edit import Value, read_settings, with_setting
+from garage_lite.appliance.data_locations import DATA, METADATA
+from garage_lite.config.paths import absolute_path
+from garage_lite.config.schema import ROOT_KEYS, parse_section
+from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
+from garage_lite.core.block.pack_format import FOLDER
+from garage_lite.core.disk.block.directories import is_unused
+from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.moved_metadata import UNFINISHED_NAME, moved_to, refuse_moved_metadata
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.text.coded import coded
+from garage_lite.node import METALOG
+from garage_lite.services.backup.host import Host, is_within, nearest_existing, parent_of
+from garage_lite.units import format_size
+from garage_lite.web.console.state.disk_job import DiskPlan
+
+Change = tuple[str, str, Value]
+"""The section, name and new value of a setting."""
+
+_PATH_SETTING: Final = re.compile(r".*_file|metadata_snapshots_dir|(tls|ca|client)_(cert.*|key)")
+_DATA_MOUNT: Final = re.compile(r".*/disk-[0-9a-f]{8}(?=/)")
+"""Where the privileged service mounts a data disk."""
+
+
+def directories(text: str) -> tuple[str, list[DataDirectory]]:
+    """Return `metadata_dir` and `data_dir`, without reading the secrets. Raises ConfigError."""
+    values = parse_section(read_settings(text), "", ROOT_KEYS, "garage.toml")
+    data = [DataDirectory(**e | {"path": absolute_path(e["path"])}) for e in values["data_dir"]]
+    return absolute_path(values["metadata_dir"]), data
+
+
+def describe_disk(
+    host: Host, text: str, source: str, old: str, target: str = "", *, keep_metadata: bool = False
+) -> DiskPlan:
+    """Return what the disk at `old` holds, as a plan without the new paths.
+
+    `text` is the content of the configuration file `source`. Raises GarageLiteError or OSError.
+    """
+    metadata, listed = directories(text)
+    data = _old_data(host, old or metadata, metadata, [each.path for each in listed])
+    staying = [*(each.path for each in listed if each.path != data), source, target or source]
+    disk, is_whole = _extent(host, data or metadata, staying)
+
+    def is_on_disk(path: str) -> bool:
+        return is_within(host.resolve(path), disk) and _same_device(host, path, disk)
+
+    has_metadata = not data or is_on_disk(metadata)
+    moves = not data or (has_metadata and not keep_metadata)
+    if moves and not host.files.exists(f"{metadata}/{METALOG}"):
+        raise DataDirError(
+            coded(
+                "replace.no_metadata",
+                "The node's metadata is not at {path}. Connect its disk. If that disk is lost, set"
+                " the node up again from a backup or its recovery kit.",
+                path=metadata,
+            )
+        )
+    named = () if keep_metadata else _path_settings(read_settings(text))
+    return DiskPlan(
+        disk=disk if is_whole else data or metadata,
+        data=data,
+        metadata=metadata if moves else "",
+        others={
+            path: f"{section}.{name}".lstrip(".")
+            for section, name, path in named
+            if is_on_disk(path) and not is_within(path, metadata)
+        },
+        is_whole_disk=is_whole and not keep_metadata,
+        is_missing=bool(data) and not host.files.exists(f"{data}/{MARKER_NAME}"),
+    )
+
+
+def plan_disk(
+    host: Host, text: str, source: str, old: str, new: str = "", *, keep_metadata: bool = False
+) -> DiskPlan:
+    """Plan to replace the disk at `old` by the folder `new`, or without `new` to remove it."""
+    metadata, listed = directories(text)
+    data = _old_data(host, old or metadata, metadata, [each.path for each in listed])
+    kept = [each.path for each in listed if each.path != data]
+    target = _target(host, new, data, kept) if new else ""
+    usable = [each.path for each in listed if each.path != data and _is_usable(host, each)]
+    if not (target or usable):
+        raise DataDirError(
+            coded(
+                "replace.last_disk",
+                "The node has no other disk that can take the data. Replace this disk instead.",
+            )
+        )
+    plan = describe_disk(host, text, source, old, target, keep_metadata=keep_metadata)
+    if plan.metadata:
+        home = target or max(usable, key=lambda path: _free_bytes(host, path))
+        metadata = _metadata_beside(host, home)
+        plan = replace(plan, new_metadata=metadata)
+        _check_new_metadata(host, plan)
+    others = {path: f"{metadata}/moved-{name}" for path, name in plan.others.items()}
+    if data and (plan.metadata or (target and target not in kept)):  # Otherwise the node checks.
+        _check_room(host, data, [target, *usable] if target else usable)
+    return replace(plan, target=target if data else "", others=others)
+
+
+def _old_data(host: Host, old: str, metadata: str, listed: Sequence[str]) -> str:
+    """Return the data directory that `old` names, or "" if it names a disk with only metadata."""
+    wanted, real = host.resolve(old), {path: host.resolve(path) for path in listed}
+    found = [path for path in listed if real[path] == wanted]
+    if not found and wanted != "/":
+        found = [path for path in listed if is_within(real[path], wanted)]
+    if not found and wanted != "/" and is_within(host.resolve(metadata), wanted):
+        found = [path for path in listed if _same_device(host, path, metadata)]
+        beside = [path for path in found if parent_of(path) == parent_of(metadata)]
+        disk = _extent(host, metadata, ())[0]
+        found = beside or [path for path in found if is_within(real[path], disk)] or [""]
+    if len(found) != 1:
+        raise DataDirError(
+            coded(
+                "replace.unknown",
+                "{path} does not name one of this node's directories, which are {paths}.",
+                path=old[:200],
+                paths=", ".join(dict.fromkeys([*listed, metadata])),
+            )
+        )
+    return found[0]
+
+
+def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
+    """Return the data directory that the folder `new` is or gets."""
+    files, real = host.files, {host.resolve(path): path for path in kept}
+    target = new if new.endswith(f"/{DATA}") else f"{new.rstrip('/')}/{DATA}"
+    for path in map(host.resolve, (new, target)):
+        if data and is_within(path, host.resolve(data)):
+            raise DataDirError(coded("replace.same", "{path} is where the data is now.", path=new))
+        if path in real:
+            return real[path]
+    if not files.exists(f"{parent_of(target)}/."):  # A mistyped name must not fill the system disk.
+        raise DataDirError(
+            coded(
+                "replace.no_folder",
+                "{path} is not a folder. Mount the new disk, and name an existing folder on it.",
+                path=parent_of(target),
+            )
+        )
+    if files.exists(f"{target}/{MARKER_NAME}") or not is_unused(files, target):
+        raise _occupied(target)
+    return target
+
+
+def _occupied(path: str) -> DataDirError:
+    return DataDirError(
+        coded("replace.occupied", "{path} already holds files. Choose another folder.", path=path)
+    )
+
+
+def _is_usable(host: Host, directory: DataDirectory) -> bool:
+    marker = f"{directory.path}/{MARKER_NAME}"
+    return not directory.read_only and host.files.exists(marker) and host.may_write(directory.path)
+
+
+def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bool]:
+    """Return the folder whose content leaves with `directory`, and whether it is a whole disk.
+
+    On a file system that stays in use, that is the folder which the wizard would have made.
+    """
+    real = host.resolve(directory)
+    managed = _DATA_MOUNT.match(real)
+    mount = managed[0] if managed else host.mount_point(real)
+    for folder in (mount, parent_of(real)):
+        if folder != "/" and not any(is_within(host.resolve(path), folder) for path in staying):
+            return folder, folder == mount
+    return real, False
+
+
+def _same_device(host: Host, first: str, second: str) -> bool:
+    one, other = (host.files.device(nearest_existing(host.files, p)) for p in (first, second))
+    return one == other
+
+
+def _free_bytes(host: Host, path: str) -> int:
+    return host.files.free_bytes(nearest_existing(host.files, path))
+
+
+def _metadata_beside(host: Host, data: str) -> str:
+    """A data directory with a name of its own may be a mount point, so it gets a subfolder."""
+    is_beside = data.endswith(f"/{DATA}") and _same_device(host, data, parent_of(data))
+    return f"{parent_of(data) if is_beside else data}/{METADATA}"
+
+
+def _check_new_metadata(host: Host, plan: DiskPlan) -> None:
+    files, new = host.files, plan.new_metadata
+    if is_within(host.resolve(new), host.resolve(plan.metadata)):
+        raise DataDirError(coded("replace.same", "{path} is where the data is now.", path=new))
+    is_unfinished = files.exists(f"{new}/{UNFINISHED_NAME}")
+    if moved_to(files, plan.metadata) == new and (
+        is_unfinished or files.exists(f"{new}/{METALOG}")
+    ):
+        return
+    refuse_moved_metadata(files, plan.metadata)
+    if not is_unfinished and files.exists(new) and own_names(files, new):
+        raise _occupied(new)
+
+
+def is_copied(host: Host, plan: DiskPlan) -> bool:
+    """Return whether an earlier attempt has completed the copy. A node may have run on it since."""
+    files, new = host.files, plan.new_metadata
+    is_moved = bool(new) and moved_to(files, plan.metadata) == new
+    return is_moved and not files.exists(f"{new}/{UNFINISHED_NAME}")
+
+
+def _check_room(host: Host, data: str, receivers: Sequence[str]) -> None:
+    files, needed = host.files, 0
+    with suppress(OSError):  # The node finds out what can't be read.
+        for name in files.names(f"{data}/{FOLDER}"):
+            needed += files.allocated_bytes(f"{data}/{FOLDER}/{name}")
+    existing = [nearest_existing(files, path) for path in receivers]
+    free = sum({files.device(path): files.free_bytes(path) for path in existing}.values())
+    if free < needed:
+        raise no_room(receivers[0], needed, free)
+
+
+def no_room(path: str, needed: int, free: int) -> DataDirError:
+    return DataDirError(
+        coded(
+            "replace.no_room",
+            "{path} has too little free space: {needed} are needed, and {free} are free.",
+            path=path,
+            needed=format_size(needed),
+            free=format_size(free),
+        )
+    )
+
+
+def no_answer(path: str) -> DataDirError:
+    return DataDirError(
+        coded(
+            "replace.no_answer",
+            "The disk of {path} has stopped answering. Check its cable, and try again.",
+            path=path,
+        )
+    )
+
+
+def _path_settings(settings: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
+    """Yield the section, name and path of each setting that names another file or folder."""
+    tables = {"": settings, **{n: v for n, v in settings.items() if isinstance(v, dict)}}
+    for section, table in tables.items():
+        for name, value in table.items():
+            if _PATH_SETTING.fullmatch(name) and isinstance(value, str) and value:
+                yield section, name, absolute_path(value)
+
+
+def changes_to_begin(host: Host, text: str, plan: DiskPlan) -> list[Change]:
+    """Return the settings with which the node uses the copied files and both data directories.
+
+    There are none once garage.toml has them.
+    """
+    metadata, listed = directories(text)
+    found: list[Change] = []
+    if metadata == plan.metadata:
+        found.append(("", "metadata_dir", plan.new_metadata))
+    if plan.target and all(each.path != plan.target for each in listed):
+        listed.append(DataDirectory(plan.target))
+        found.append(("", "data_dir", data_dir_value(host, text, listed)))
+    for section, name, path in _path_settings(read_settings(text)):
+        if plan.metadata and is_within(path, plan.metadata):
+            found.append((section, name, plan.new_metadata + path.removeprefix(plan.metadata)))
+        elif path in plan.others:
+            found.append((section, name, plan.others[path]))
+    return found
+
+
+def changes_to_end(host: Host, text: str, plan: DiskPlan) -> list[Change]:
+    """Return the setting without the emptied directory, unless garage.toml has it already."""
+    listed = directories(text)[1]
+    kept = [each for each in listed if each.path != plan.data]
+    return [] if kept == listed else [("", "data_dir", data_dir_value(host, text, kept))]
+
+
+def data_dir_value(host: Host, text: str, listed: Sequence[DataDirectory]) -> Value:
+    """Return a value of `data_dir`. Entries stay as `text` has them, and a new one gets the size
+    of its disk as its capacity."""
+    if len(listed) == 1:
+        return listed[0].path
+    before = read_settings(text).get("data_dir")
+    written = {absolute_path(e["path"]): e for e in before} if isinstance(before, list) else {}
+    for path in (each.path for each in listed if each.path not in written):
+        size = host.files.total_bytes(nearest_existing(host.files, path))
+        written[path] = {"path": path, "capacity": str(size)}
+    return [written[each.path] for each in listed]
+
+
+def with_changes(text: str, changes: Sequence[Change]) -> str:
+    """Raises ConfigError if the file is laid out so that a setting can't be edited."""
+    for change in changes:
+        text = with_setting(text, *change)
+    return text

@@ -1,0 +1,270 @@
+"""Copies a stopped node's metadata to another disk, also from a failing one. All calls block.
+
+Each file is read back and compared. What can't be read is left for last, tried again page by page,
+and then filled with zeros. Checksums reveal those zeros to the node, except at the end of the WAL,
+where they look like a write that was never acknowledged. That case is recorded as a loss here.
+
+A disk that has stopped answering fails every read. The copy then fails instead of being all zeros.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, nullcontext, suppress
+from typing import Final, NamedTuple
+
+from garage_lite.appliance.disk_plan import no_answer, no_room
+from garage_lite.config.secret_files import RPC_SECRET_BYTES
+from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.block.pack_format import FOLDER
+from garage_lite.core.disk.block.directories import TEMPORARY
+from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
+from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
+from garage_lite.core.disk.fs.foreign import is_system_entry, own_names, remove_tree
+from garage_lite.core.disk.high_water import read_mark
+from garage_lite.core.disk.losses import record_loss
+from garage_lite.core.disk.lsm.parity import finish
+from garage_lite.core.disk.lsm.recovery import load_manifest
+from garage_lite.core.disk.lsm.sstable_files import SSTableFile
+from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, numbers_in
+from garage_lite.core.disk.monitor import DISK_ERRNOS
+from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME, mark_moved, moved_to
+from garage_lite.core.errors import DataDirError
+from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.limits import MIB
+from garage_lite.core.lsm.wal import PAGE_BYTES, WalReader
+from garage_lite.core.net.rpc.identity import SECRET_NAME
+from garage_lite.core.ports import File, OpenMode
+from garage_lite.core.text.coded import coded
+from garage_lite.node import METALOG
+from garage_lite.services.backup.host import Host, nearest_existing, parent_of
+from garage_lite.web.console.state.disk_job import DiskPlan
+
+log = logging.getLogger(__name__)
+
+_SPARE_BYTES: Final = 64 * MIB
+"""The space that must remain free on the new disk."""
+_RPC_SECRET: Final = "rpc_secret"
+_NOT_COPIED: Final = frozenset({"lock", "probe", MOVED_NAME})
+_BLOCK_ENTRY: Final = re.compile(rf"{MARKER_NAME}|({FOLDER}|{TEMPORARY}|[0-9a-f]{{2}})/")
+"""What is not metadata, if one directory holds both."""
+
+
+class _Entry(NamedTuple):
+    source: str
+    target: str
+    size: int | None
+    """None for a directory."""
+
+
+class MetadataCopy:
+    """The copy that a plan calls for. Methods raise GarageLiteError or OSError."""
+
+    def __init__(self, host: Host, plan: DiskPlan, data_directories: Sequence[str]) -> None:
+        self._host, self._files, self._plan = host, host.files, plan
+        self._data = {host.resolve(path) for path in data_directories}
+        self._readable: tuple[str, int] | None = None
+        """A page that the old disk has delivered."""
+        self._holes: dict[str, list[int]] = {}
+        """The pages that could not be read, by the path of the copy."""
+
+    def lock(self) -> AbstractContextManager[None]:
+        """Keep a node from starting on the original, unless it could not write there anyway."""
+        old = self._plan.metadata
+        return self._host.lock_node(old) if old and self._host.may_write(old) else nullcontext()
+
+    def run(self, report: Callable[[int], None]) -> list[str]:
+        """Make a durable copy, and return the paths of the files that are incomplete in it.
+
+        `report` receives the percentage done, and may raise. After any error, call `discard`.
+        """
+        files, new = self._files, self._plan.new_metadata
+        self.discard()
+        entries = list(self._entries())
+        total = sum(entry.size or 0 for entry in entries)
+        place = nearest_existing(files, new or entries[0].target) if entries else ""
+        if place and (free := files.free_bytes(place)) < total + _SPARE_BYTES:
+            raise no_room(place, total + _SPARE_BYTES, free)
+        if new:
+            make_directory_durably(files, new)
+            files.open(f"{new}/{UNFINISHED_NAME}", OpenMode.CREATE).close()
+            files.sync_directory(new)
+        done, skipped = 0, []
+        for entry in entries:
+            if entry.size is None:
+                files.make_directory(entry.target)
+                continue
+            with closing(files.open(entry.target, OpenMode.CREATE)) as copy:
+                copy.truncate(entry.size)
+                for offset in range(0, entry.size, MIB):
+                    report(min(99, 100 * (done + offset) // total))
+                    if not self._copy_range(entry, copy, offset, MIB):
+                        skipped.append((entry, offset))
+                copy.sync()
+            done += entry.size
+        for entry, offset in skipped:
+            self._copy_pages(entry, offset, lambda: report(99))
+        if new and self._holes:
+            self._replace_keys()
+            self._record_losses()
+        for folder in {parent_of(entry.target) for entry in entries}:
+            files.sync_directory(folder)
+        return list(self._holes)
+
+    def commit(self) -> bool:
+        """Make the copy usable. Return whether the original could be marked as out of date."""
+        files, plan, is_marked = self._files, self._plan, True
+        if not plan.metadata:
+            return True
+        try:
+            mark_moved(files, plan.metadata, plan.new_metadata)
+        except OSError as error:
+            log.warning("%s can't be marked as out of date: %s", plan.metadata, error)
+            is_marked = False
+        if files.exists(mark := f"{plan.new_metadata}/{UNFINISHED_NAME}"):
+            files.remove(mark)
+            files.sync_directory(plan.new_metadata)
+        return is_marked
+
+    def discard(self) -> None:
+        """Undo `run` and `commit`. No node may have started on the copy."""
+        files, plan = self._files, self._plan
+        new = plan.new_metadata
+        try:
+            if new and files.exists(new) and own_names(files, new):
+                # Until the rest is gone, the mark keeps a node from starting on it.
+                with suppress(OSError):
+                    replace_whole(files, new, UNFINISHED_NAME, b"")
+                for name in set(own_names(files, new)) - {UNFINISHED_NAME}:
+                    remove_tree(files, f"{new}/{name.rstrip('/')}")
+                remove_tree(files, f"{new}/{UNFINISHED_NAME}")
+            for path in plan.others.values():
+                remove_tree(files, path)
+        finally:
+            if new and moved_to(files, plan.metadata) == new:
+                files.remove(f"{plan.metadata}/{MOVED_NAME}")
+                files.sync_directory(plan.metadata)
+
+    def _entries(self) -> Iterator[_Entry]:
+        plan, resolve = self._plan, self._host.resolve
+        if plan.metadata:
+            yield from self._tree(resolve(plan.metadata), plan.new_metadata)
+        for source, target in plan.others.items():
+            if self._files.exists(f"{source}/."):
+                yield _Entry(source, target, None)
+                yield from self._tree(resolve(source), target)
+            elif self._files.exists(source):
+                yield self._file(source, target)
+
+    def _tree(self, source: str, target: str) -> Iterator[_Entry]:
+        """Yield what a directory holds, parents first."""
+        for name in self._files.names(source):
+            old, new = (f"{folder}/{name.rstrip('/')}" for folder in (source, target))
+            is_block = old in self._data or (source in self._data and _BLOCK_ENTRY.fullmatch(name))
+            if is_block or name in _NOT_COPIED or is_system_entry(name):
+                continue
+            if not name.endswith("/"):
+                yield self._file(old, new)
+            elif self._host.resolve(old) != old:
+                raise DataDirError(
+                    coded(
+                        "replace.link", "{path} is a symbolic link, which can't be moved.", path=old
+                    )
+                )
+            else:
+                yield _Entry(old, new, None)
+                yield from self._tree(old, new)
+
+    def _file(self, source: str, target: str) -> _Entry:
+        try:
+            return _Entry(source, target, self._files.file_size(source))
+        except OSError as error:
+            if error.errno not in DISK_ERRNOS:
+                raise
+            return _Entry(source, target, 1)  # One unreadable byte makes it count as damaged.
+
+    def _read(self, path: str, offset: int, length: int, *, is_fresh: bool = False) -> bytes | None:
+        """Return None if the disk reports an error."""
+        try:
+            if is_fresh:
+                self._files.uncache(path)
+            with closing(self._files.open(path, OpenMode.READ)) as file:
+                return file.read_at(offset, length)
+        except OSError as error:
+            if error.errno not in DISK_ERRNOS:
+                raise
+            return None
+
+    def _copy_range(self, entry: _Entry, copy: File, offset: int, length: int) -> bool:
+        """Return whether the range could be read."""
+        if (content := self._read(entry.source, offset, length)) is None:
+            return False
+        if any(content[:PAGE_BYTES]):  # Zeros may be a hole, for which no disk is asked.
+            self._readable = self._readable or (entry.source, offset)
+        copy.write_at(offset, [content])
+        copy.sync()
+        if self._read(entry.target, offset, len(content), is_fresh=True) != content:
+            raise DataDirError(
+                coded(
+                    "replace.faulty",
+                    "{path} differs from what was written: its disk is faulty.",
+                    path=entry.target,
+                )
+            )
+        return True
+
+    def _copy_pages(self, entry: _Entry, start: int, check_canceled: Callable[[], None]) -> None:
+        with closing(self._files.open(entry.target, OpenMode.UPDATE)) as copy:
+            for offset in range(start, min(start + MIB, entry.size or 0), PAGE_BYTES):
+                for _ in range(2):  # The first attempt may have met the end of a passing fault.
+                    check_canceled()
+                    if self._copy_range(entry, copy, offset, PAGE_BYTES):
+                        break
+                    self._require_answer()
+                else:
+                    self._holes.setdefault(entry.target, []).append(offset // PAGE_BYTES)
+
+    def _require_answer(self) -> None:
+        if self._readable is None or not self._read(*self._readable, PAGE_BYTES, is_fresh=True):
+            raise no_answer(self._plan.disk)
+
+    def _replace_keys(self) -> None:
+        """Let a single node start without its unreadable keys. In a cluster, they can only come
+        from its recovery kit."""
+        new = self._plan.new_metadata
+        if f"{new}/{SECRET_NAME}" in self._holes:
+            self._files.remove(f"{new}/{SECRET_NAME}")
+        if f"{new}/{_RPC_SECRET}" in self._holes:
+            secret = self._host.entropy.token(RPC_SECRET_BYTES).hex()
+            replace_whole(self._files, new, _RPC_SECRET, f"{secret}\n".encode())
+
+    def _record_losses(self) -> None:
+        """Repair the SSTables from their parity, and record what the zeros may have cost."""
+        files, store = self._files, f"{self._plan.new_metadata}/{METALOG}"
+        names = own_names(files, store)
+        loaded = load_manifest(files, store, names)
+        for entry in loaded.manifest.sstables if loaded else ():
+            with closing(SSTableFile(files, store, entry.number, entry.size)) as sstable:
+                if {sstable.path, sstable.parity_path} & self._holes.keys():
+                    finish(sstable.repair())
+                    if sstable.damage:
+                        self._record(LossKind.DAMAGED_METADATA, sstable.damage)
+        # The node finds missing records by itself if a later record or its mark follows them.
+        mark, doubt = read_mark(files, self._plan.new_metadata), ""
+        flushed = newest = loaded.manifest.sequence if loaded else 0
+        for use in numbers_in(names, LOG_PREFIX):
+            path = numbered_path(store, LOG_PREFIX, use)
+            content, holes = read_skipping_bad_pages(files, path)[0], self._holes.get(path, [])
+            reader = WalReader(content, use, holes, flushed)
+            for record in reader:
+                doubt, newest = "", max(newest, record.sequence)
+            if holes and (reader.damage or len(content) < PAGE_BYTES):
+                doubt = f"{path}: the old disk could not read all of it"
+        if doubt and not (mark and mark.has_stopped and mark.sequence == newest):
+            self._record(LossKind.DAMAGED_WAL, doubt)
+
+    def _record(self, kind: LossKind, detail: str) -> None:
+        loss = Loss(kind, self._host.clock.now_ms(), (detail,))
+        record_loss(self._files, self._plan.new_metadata, loss)

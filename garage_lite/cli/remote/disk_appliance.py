@@ -1,0 +1,208 @@
+"""Hands the `disk` commands to the appliance on this machine, and follows its job.
+
+The appliance's node may not be running, so the two talk through the files that
+appliance/disk_job.py describes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from typing import Any, Final
+
+from garage_lite.appliance.disk_job import JOB_NAME, REQUEST_NAME, check_plan
+from garage_lite.cli.remote import disk_jobs
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.run import with_node
+from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.fs.lock import is_locked
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.services.backup.host import Host, is_within
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+
+_PAUSE_SECONDS: Final = 0.25
+_ANSWER_POLLS: Final = 240
+
+
+def _directory(source: str) -> str:
+    return os.path.dirname(os.path.realpath(source))
+
+
+def is_running(source: str, metadata_dir: str) -> bool:
+    """Return whether an appliance runs with this configuration file. Raises OSError."""
+    directory = _directory(source)
+    is_own = os.path.realpath(source) == f"{directory}/garage.toml"
+    return is_own and directory != os.path.realpath(metadata_dir) and is_locked(directory)
+
+
+def _load(source: str) -> DiskJob | None:
+    path = f"{_directory(source)}/{JOB_NAME}.json"
+    try:
+        content = read_whole(LocalFiles(), path)
+        return None if content is None else DiskJob.unpack(json.loads(content))
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise CommandFailed(f"can't read {path}: {error}") from error
+
+
+def running_job(source: str, disk: str) -> DiskJob | None:
+    """Return the appliance's job, if it is running and about the disk at this path."""
+    if (job := _load(source)) is None or not job.is_running:
+        return None
+    own = filter(None, (job.plan.data, job.plan.metadata))
+    return job if any(is_within(path, disk) for path in own) else None
+
+
+def create_directories(host: Host, plan: DiskPlan, metadata_dir: str) -> None:
+    """Create the new directories for the node's user, who may not be allowed to."""
+    user = host.user_for(None, [metadata_dir])
+    for path in filter(None, (plan.target, plan.new_metadata)):
+        make_directory_durably(host.files, path)
+        if user is not None:
+            host.give(path, user, recursive=False)
+
+
+def request(context: Context, host: Host, source: str, text: str, plan: DiskPlan) -> int:
+    if (other := _load(source)) is not None and other.is_running:
+        raise CommandFailed(f"Wait for the job on {other.plan.disk} to end, or cancel it.")
+    check_plan(host, text, plan)
+    create_directories(host, plan, _directory(source))
+    id = host.entropy.token(8).hex()
+    _send(source, {"plan": asdict(plan), "is_gone": context.values["gone"], "id": id})
+    if (job := _load(source)) is None or job.id != id:
+        raise CommandFailed("The appliance has not accepted the job. Its log says why.")
+    if context.values["no_wait"] and job.is_running:
+        print("The job has started. `garage-lite disk status` shows the progress.")
+        return 0
+    return follow_job(context, source, job)
+
+
+def _send(source: str, asked: dict[str, Any]) -> None:
+    """Return once the appliance has taken a request."""
+    host, directory = Host(), _directory(source)
+    path = f"{directory}/{REQUEST_NAME}.json"
+
+    async def wait() -> None:
+        for _ in range(_ANSWER_POLLS):
+            if not host.files.exists(path):
+                return
+            await asyncio.sleep(_PAUSE_SECONDS)
+        raise CommandFailed("The appliance does not answer. Nothing was changed.")
+
+    try:
+        replace_whole(host.files, directory, f"{REQUEST_NAME}.draft", json.dumps(asked).encode())
+        if (user := host.user_for(None, [directory])) is not None:
+            host.give(f"{directory}/{REQUEST_NAME}.draft", user, recursive=False)
+        host.files.rename(f"{directory}/{REQUEST_NAME}.draft", path)
+        asyncio.run(wait())
+    except OSError as error:
+        raise CommandFailed(f"can't write to {directory}: {error.strerror}") from error
+    finally:
+        with suppress(OSError):
+            host.files.remove(path)
+
+
+def cancel(source: str, disk: str) -> bool:
+    """Return False unless the appliance has a job on this disk."""
+    if running_job(source, disk) is None:
+        return False
+    _send(source, {})
+    print("The job is being canceled. `garage-lite disk status` shows the outcome.")
+    return True
+
+
+async def _with_progress(context: Context, source: str) -> DiskJob:
+    """Return the job with the node's latest report, which the appliance saves only at the end."""
+    if (job := _load(source)) is None:
+        raise CommandFailed("The appliance no longer knows the job.")
+
+    async def ask(_: Context, api: Api) -> Any:
+        return (await api.on_node("GetDiskJobs"))["jobs"]
+
+    if job.is_running and job.step is DiskStep.EMPTY:
+        job.report = None
+        # The node may be starting, and with another garage.toml than `context` has read.
+        with suppress(GarageLiteError, CommandFailed):
+            reports = await with_node(ask, Context(context.values, context.environ))
+            job.report = next((r for r in reversed(reports) if r["path"] == job.plan.data), {})
+    return job
+
+
+def follow_job(context: Context, source: str, job: DiskJob) -> int:
+    followed = follow(
+        job,
+        lambda job: job.is_running,
+        lambda _: _with_progress(context, source),
+        _progress,
+        pause=_PAUSE_SECONDS,
+        logged=True,
+        interrupted="The job continues. `garage-lite disk cancel` stops it.",
+    )
+    job = asyncio.run(followed)
+    _print_outcome(job)
+    return int(job.state is not JobState.FINISHED or bool((job.report or {}).get("lostFileCount")))
+
+
+def print_status(context: Context, source: str) -> bool:
+    """Return False if the appliance has no job to report, or the node has a newer one."""
+    if (job := _load(source)) is None or job.is_seen:
+        return False
+    if job.is_running:
+        job = asyncio.run(_with_progress(context, source))
+        print(printable(f"Giving up {job.plan.disk}: {_progress(job)}"))
+    else:
+        _print_outcome(job)
+    return True
+
+
+def _progress(job: DiskJob) -> str:
+    if job.step is DiskStep.PREPARE:
+        return "the node is stopped to " + (
+            "copy its metadata" if job.plan.metadata else "add a disk"
+        )
+    if job.step is DiskStep.RELEASE:
+        return "releasing the disk"
+    if job.report is None:
+        return "waiting for the node to start"
+    return disk_jobs.progress(job.report) if job.report else "waiting for the old disk"
+
+
+def _print_outcome(job: DiskJob) -> None:
+    plan, lines = job.plan, []
+    if plan.metadata and job.step is not DiskStep.PREPARE:
+        print(printable(f"The metadata is now in {plan.new_metadata}."))
+        print_warnings(job.unreadable, [old for old in job.unmarked if old == plan.metadata])
+    if job.state is not JobState.FINISHED:
+        why = f"failed: {job.failure.rstrip('.')}" if job.failure else "was canceled"
+        lines = [f"The job {why}. The node keeps using {plan.disk}."]
+    else:
+        if job.report is None:
+            print(printable(f"The node no longer uses {plan.disk}."))
+        else:
+            disk_jobs.print_job(job.report | {"stillUsed": [], "canUnplug": False})
+        lines += [f"Do not unplug the disk yet: it holds the backup in {p}." for p in job.backups]
+        if plan.is_whole_disk and not (job.backups or job.is_gone):
+            first = "" if job.is_unmounted else f" once you have unmounted {plan.disk}"
+            lines.append(f"The disk can be unplugged{first}. Its old data is still on it.")
+    for line in lines:
+        print(printable(line))
+
+
+def print_warnings(unreadable: Sequence[str], unmarked: Sequence[str]) -> None:
+    if unreadable:
+        print("The old disk could not read parts of these files. The node repairs what it can,")
+        print("and `garage-lite troubles` reports what is lost:")
+        for path in unreadable:
+            print(f"  {printable(path)}")
+    for path in unmarked:
+        print(
+            f"{printable(path)} is out of date now, but its disk is not writable, so it could not"
+            " be marked. Never start a node on it."
+        )

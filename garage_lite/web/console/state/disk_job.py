@@ -1,0 +1,113 @@
+"""The replacement or removal of an appliance's disk, as appliance/disk_job.py stores it."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field, fields
+from enum import StrEnum
+from typing import Any, Protocol
+
+from garage_lite.core.text.coded import CodedText
+from garage_lite.core.workers.runtime.job import JobState
+
+
+@dataclass(frozen=True, slots=True)
+class DiskPlan:
+    """What the replacement or removal of one disk involves."""
+
+    disk: str
+    """The old disk's mount point, or else the directory that is given up."""
+    data: str = ""
+    """The data directory to empty, if the disk has one."""
+    target: str = ""
+    """The data directory that receives the blocks, or "" for all the others."""
+    metadata: str = ""
+    new_metadata: str = ""
+    """Both are "" unless the metadata moves."""
+    others: dict[str, str] = field(default_factory=dict)
+    """The new paths of the other files and folders on the disk that garage.toml names."""
+    is_whole_disk: bool = False
+    """Whether the node then has nothing left on the file system at `disk`."""
+    is_missing: bool = False
+    """Whether the data directory is not there, so that nothing can be read from it."""
+
+
+class DiskStep(StrEnum):
+    PREPARE = "prepare"
+    EMPTY = "empty"
+    RELEASE = "release"
+
+
+@dataclass(slots=True)
+class DiskJob:
+    plan: DiskPlan
+    step: DiskStep
+    state: JobState = JobState.RUNNING
+    id: str = ""
+    """Identifies a request of the command line."""
+    is_gone: bool = False
+    """Whether the owner has confirmed that a disk which can't be read is given up."""
+    is_canceled: bool = False
+    percent: int | None = None
+    """How much of the metadata is copied."""
+    awaited: str = ""
+    """A path whose disk is not mounted yet."""
+    unreadable: list[str] = field(default_factory=list)
+    """The copies of metadata files whose originals could not be read completely."""
+    unmarked: dict[str, str] = field(default_factory=dict)
+    """The new paths by the old ones, for moved metadata that is not marked as out of date yet."""
+    is_emptying: bool = False
+    """Whether the node has been asked to empty the directory."""
+    report: dict[str, Any] | None = None
+    """The node's latest report of that, from GetDiskJobs."""
+    failure: str = ""
+    backups: list[str] = field(default_factory=list)
+    """The folders of scheduled backups that remain on the old disk."""
+    is_unmounted: bool = False
+    is_seen: bool = False
+
+    @property
+    def is_running(self) -> bool:
+        return self.state is JobState.RUNNING
+
+    def pack(self) -> dict[str, Any]:
+        """Return the job as JSON, with what translates its failure."""
+        code = self.failure.as_json() if isinstance(self.failure, CodedText) else None
+        return asdict(self) | {"failure_code": code}
+
+    @classmethod
+    def unpack(cls, stored: dict[str, Any]) -> DiskJob:
+        """Raises KeyError, TypeError or ValueError."""
+        job = cls(**{each.name: stored[each.name] for each in fields(cls) if each.name in stored})
+        job.plan = DiskPlan(**stored["plan"])
+        job.step, job.state = DiskStep(job.step), JobState(job.state)
+        if code := stored.get("failure_code"):
+            job.failure = text = CodedText(job.failure)
+            text.code, text.values = code["messageCode"], code["values"]
+        return job
+
+
+class DiskJobs(Protocol):
+    """Runs one job at a time. Methods raise GarageLiteError or OSError, and then change nothing."""
+
+    job: DiskJob | None
+
+    @property
+    def uses_files(self) -> bool:
+        """Whether the job keeps the node from running."""
+        ...
+
+    async def describe(self, old: str) -> DiskPlan:
+        """Return what the disk at `old`, by default that of the metadata, holds."""
+        ...
+
+    async def plan(self, old: str, new: str = "") -> DiskPlan:
+        """Plan to replace that disk by the folder `new`, or without `new` to remove it."""
+        ...
+
+    async def request(self, plan: DiskPlan, *, is_gone: bool = False) -> DiskJob: ...
+
+    async def cancel(self) -> None: ...
+
+    async def dismiss(self) -> None:
+        """Note that the owner has seen the outcome."""
+        ...

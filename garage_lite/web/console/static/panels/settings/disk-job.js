@@ -1,0 +1,138 @@
+// The progress and the outcome of replacing or removing a disk.
+import { onNode, request } from "../../api.js";
+import { AsyncButton } from "../../parts/async-button.js";
+import { FormDialog, Password } from "../../parts/dialog.js";
+import { Job } from "../../parts/job.js";
+import { LostFiles } from "../../parts/problems.js";
+import { Notice } from "../../parts/status.js";
+import { reloadAfter } from "../../parts/toasts.js";
+import { bytes, number, serverText, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
+
+const isRunning = (report) => ["running", "waiting"].includes(report?.state);
+
+function progressOf(report) {
+  const { phase, bytesDone, bytesTotal, error, errorText } = report;
+  const isHealing = phase === "healing";
+  return {
+    label: t(`replace.${phase}`),
+    share: isHealing || !bytesTotal ? undefined : bytesDone / bytesTotal,
+    text: !isHealing && t("replace.copied", { done: bytes(bytesDone), total: bytes(bytesTotal) }),
+    warning: error && serverText(error, errorText),
+  };
+}
+
+function boxProgress({ step, awaited, percent, report }, isOffline) {
+  if (awaited) return { label: t("replace.awaited", { path: awaited }) };
+  if (step === "prepare" && percent !== null)
+    return { label: t("replace.copying_metadata"), share: percent / 100 };
+  if (step === "prepare") return { label: t("replace.stopping") };
+  if (isOffline) return { label: t("replace.starting") };
+  return isRunning(report)
+    ? progressOf(report)
+    : { label: t(step === "empty" ? "replace.copying" : "replace.releasing") };
+}
+
+/** The job of this appliance, from its request to the unmounted disk. */
+export function BoxJob({ job, isOffline, reload }) {
+  const { plan, state, report } = job;
+  const path = plan.disk;
+  const progress = state === "running" && boxProgress(job, isOffline);
+  const cancel = progress &&
+    !(job.is_canceled || report?.gone || job.step === "release") && {
+      label: t("replace.cancel"),
+      question: t("replace.cancel_question"),
+      run: () => request("/api/box/disk-job/cancel", { body: {} }).then(reload),
+    };
+  const dismiss = () => reloadAfter(request("/api/box/disk-job", { method: "DELETE" }), reload);
+  const hasMoved = plan.metadata && job.step !== "prepare";
+  return html`<section class="card stack">
+    <div>
+      <h2>${t(plan.target ? "replace.replacement" : "replace.removal")}</h2>
+      <p class="mono">${path}</p>
+    </div>
+    <${Job}
+      status=${progress ? progress.label : state === "canceled" && t("replace.canceled", { path })}
+      progress=${progress}
+      error=${job.failure && t("replace.failed", { path, why: serverText(job.failure, job.failure_code) })}
+      cancel=${cancel}
+      actions=${
+        progress
+          ? html`<${GiveUp} node="self" report=${report} reload=${reload} />`
+          : html`<${AsyncButton} class="button small" run=${dismiss}>${t("close")}<//>`
+      }
+    >
+      ${progress && html`<p class="hint">${t("job.wait")}</p>`}
+      ${state === "finished" && html`<${Finished} job=${job} />`}
+      ${hasMoved && html`<p>${t("replace.metadata_moved", { path: plan.new_metadata })}</p>`}
+      ${hasMoved && job.unreadable.length > 0 && html`<${Unreadable} paths=${job.unreadable} />`}
+      ${
+        hasMoved &&
+        job.unmarked[plan.metadata] &&
+        html`<${Notice} kind="warn">${t("replace.unmarked")}<//>`
+      }
+    <//>
+  </section>`;
+}
+
+function Finished({ job }) {
+  const { plan, report, backups } = job;
+  const isUnpluggable = plan.is_whole_disk && !backups.length && !report?.gone;
+  const unplug = job.is_unmounted ? "replace.unplug" : "replace.unmount";
+  return html`<${Notice} kind="good">${t(isUnpluggable ? unplug : "replace.unused", { path: plan.disk })}<//>
+    ${backups.map((path) => html`<${Notice} key=${path} kind="warn">${t("replace.still_used", { path })}<//>`)}
+    ${report && html`<${Losses} report=${report} />`}
+    <p>${t("replace.adjust_limit")}</p>`;
+}
+
+const Unreadable = ({ paths }) =>
+  html`<${Notice} kind="warn">${t("replace.unreadable")}<//>
+    <details>
+      <summary>${t("job.details")}</summary>
+      ${paths.map((path) => html`<p key=${path} class="mono small-text">${path}</p>`)}
+    </details>`;
+
+function Losses({ report }) {
+  const { healedBlocks, lostBlocks, lostFiles, lostFileCount } = report;
+  return html`${healedBlocks > 0 && html`<p>${t("replace.healed", { count: number(healedBlocks) })}</p>`}
+  ${(lostFileCount > 0 || lostBlocks > 0) && html`<${Notice} kind="bad">${t("replace.lost")}<//>`}
+  ${lostFileCount > 0 && html`<${LostFiles} names=${lostFiles} total=${lostFileCount} />`}`;
+}
+
+/** A node's job that no appliance follows. */
+export function NodeJob({ node, report, reload }) {
+  if (report.state === "finished") {
+    return html`${
+      report.canUnplug &&
+      !report.gone &&
+      html`<${Notice} kind="good">${t("replace.unmount", { path: report.path })}<//>`
+    }
+      ${report.stillUsed.map(({ path }) => html`<${Notice} kind="warn">${t("replace.still_used", { path })}<//>`)}
+      <${Losses} report=${report} />`;
+  }
+  if (!isRunning(report)) return null;
+  const progress = progressOf(report);
+  const cancel = !report.gone && {
+    label: t("replace.cancel"),
+    question: t("replace.cancel_question"),
+    run: () => onNode(node, "CancelDiskJob", { disk: report.disk }).then(reload),
+  };
+  const actions = html`<${GiveUp} node=${node} report=${report} reload=${reload} />`;
+  return html`<${Job} status=${progress.label} progress=${progress} cancel=${cancel} actions=${actions} />`;
+}
+
+/** For a disk that fails altogether while it is being emptied. */
+function GiveUp({ node, report, reload }) {
+  const [open, setOpen] = useState(false);
+  if (report?.state !== "waiting" || report.phase === "healing") return null;
+  const submit = ({ password }) =>
+    onNode(node, "RemoveDisk", { disk: report.disk, gone: true }, password).then(reload);
+  const title = t("replace.give_up");
+  return html`<button class="button small" onClick=${() => setOpen(true)}>${title}</button> ${
+    open &&
+    html`<${FormDialog} title=${title} action=${title} danger close=${() => setOpen(false)} submit=${submit}>
+      <p>${t("replace.gone_intro")}</p>
+      <${Password} />
+    <//>`
+  }`;
+}

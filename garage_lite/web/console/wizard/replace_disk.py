@@ -1,0 +1,223 @@
+"""The pages that replace or remove an appliance's disk, and the job's state for the disk screen.
+
+    GET  /maintenance/move?disk=PATH      replace a disk, by default that of the metadata
+    GET  /maintenance/remove?disk=PATH
+    GET  /api/box/disk-job                an appliance's latest job and data directories, or null
+
+The server renders the pages, because they must also work while the node does not run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from html import escape
+from typing import Final
+from urllib.parse import urlencode
+
+from aiohttp import web
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.disks import UNAVAILABLE
+from garage_lite.privileged.protocol import Refused
+from garage_lite.web.console.state.context import RequestContext, Route, as_json
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+from garage_lite.web.console.state.page import (
+    button,
+    checkbox,
+    disk_error_text,
+    document,
+    notice,
+    see_other,
+)
+from garage_lite.web.console.wizard import disks, storage
+from garage_lite.web.console.wizard.offline_jobs import (
+    PAGE,
+    password_field,
+    password_problem,
+    set_up_machine,
+    show_job,
+)
+
+SCREEN: Final = "/#/settings/disks"
+_GONE: Final = "gone"
+_ERRORS: Final = (GarageLiteError, OSError)
+
+
+def _why(ctx: RequestContext, error: Exception) -> str:
+    return ctx.message(error.message if isinstance(error, GarageLiteError) else str(error))
+
+
+def _is_unavailable(ctx: RequestContext, plan: DiskPlan) -> bool:
+    known = () if ctx.console.node is None else ctx.console.node.admin.disks
+    return plan.is_missing or any(d.path == plan.data and d.state in UNAVAILABLE for d in known)
+
+
+def _page(ctx: RequestContext, kind: str, body: str, *, is_refused: bool) -> web.Response:
+    """`kind` is "move" or "remove"."""
+    back = SCREEN if ctx.console.node is not None else "/"
+    body += f'<p><a href="{back}">{escape(ctx.t("job.back"))}</a></p>'
+    status = 400 if is_refused else 200
+    return document(ctx, ctx.t(f"replace.{kind}"), body, status=status, back=_address(ctx, kind))
+
+
+def _address(ctx: RequestContext, kind: str) -> str:
+    disk = ctx.request.query.get("disk")
+    return f"{PAGE}/{kind}" + (f"?{urlencode({'disk': disk})}" if disk else "")
+
+
+def _form(
+    ctx: RequestContext, kind: str, plan: DiskPlan, wrong: str, inputs: str = ""
+) -> web.Response:
+    t, is_gone = ctx.t, _is_unavailable(ctx, plan)
+    texts = [] if is_gone else [f"{kind}_intro", "unreadable_intro"]
+    texts += ["offline"] if plan.metadata else ["restart"] if kind == "move" else []
+    body = f'<p class="mono">{escape(plan.disk)}</p>'
+    body += "".join(f"<p>{escape(t(f'replace.{name}'))}</p>" for name in texts)
+    if is_gone:
+        body += notice(t("replace.gone_intro"), "warn")
+        inputs += checkbox(_GONE, t("replace.gone_confirm"))
+    body += (
+        f'{notice(wrong, "bad") if wrong else ""}<form class="card stack wide" method="post"'
+        f' action="{escape(_address(ctx, kind))}">{inputs}{password_field(ctx)}'
+        f"{button(t(f'replace.{kind}_start'))}</form>"
+    )
+    return _page(ctx, kind, body, is_refused=bool(wrong))
+
+
+async def show_replace(
+    ctx: RequestContext, wrong: str = "", picked: str = "", holds_backup: bool = False
+) -> web.StreamResponse:
+    machine = set_up_machine(ctx)
+    try:
+        plan = await machine.disk_jobs.describe(ctx.request.query.get("disk", ""))
+    except _ERRORS as error:
+        return _page(ctx, "move", notice(_why(ctx, error), "bad"), is_refused=True)
+    places = [
+        each
+        for each in await machine.locations()
+        if not each.existing_node and not plan.data.startswith(f"{each.path}/")
+    ]
+    found = await disks.list_disks(ctx)
+    choices = storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)
+    return _form(ctx, "move", plan, wrong, choices)
+
+
+async def _problem(ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str]) -> str:
+    """Return why the request must not even format the new disk, or ""."""
+    if wrong := await password_problem(ctx, fields):
+        return wrong
+    if (job := ctx.machine.disk_jobs.job) is not None and job.is_running:
+        return ctx.t("replace.busy")
+    is_unconfirmed = _is_unavailable(ctx, plan) and not fields.get(_GONE)
+    return ctx.t("replace.gone_unconfirmed") if is_unconfirmed else ""
+
+
+async def replace(ctx: RequestContext) -> web.StreamResponse:
+    machine, fields = set_up_machine(ctx), await ctx.form()
+    old, path = ctx.request.query.get("disk", ""), storage.chosen_place(fields)
+    try:
+        if wrong := await _problem(ctx, await machine.disk_jobs.describe(old), fields):
+            return await show_replace(ctx, wrong, path)
+        if path.startswith(disks.CHOICE):
+            path = await disks.prepare_disk(ctx, path, fields)
+        if not storage.is_folder(path):
+            return await show_replace(ctx, ctx.t("storage.no_path"), path)
+        # The copy starts again from the beginning, so an unfinished one is no obstacle.
+        if (problem := (await machine.probe(path)).problem) not in ("", "unfinished_copy"):
+            return await show_replace(ctx, ctx.t(f"storage.{problem}", path=path), path)
+        ctx.audited["folder"] = path
+        return await _begin(ctx, await machine.disk_jobs.plan(old, path), fields)
+    except Refused as refused:
+        is_backup = refused.code == disks.HOLDS_BACKUP
+        return await show_replace(ctx, disk_error_text(ctx, refused), path, is_backup)
+    except _ERRORS as error:
+        return await show_replace(ctx, _why(ctx, error), path)
+
+
+async def remove(ctx: RequestContext) -> web.StreamResponse:
+    machine, wrong = set_up_machine(ctx), ""
+    try:
+        plan = await machine.disk_jobs.plan(ctx.request.query.get("disk", ""))
+        if ctx.request.method == "POST":
+            fields, ctx.audited["folder"] = await ctx.form(), plan.disk
+            if not (wrong := await _problem(ctx, plan, fields)):
+                return await _begin(ctx, plan, fields)
+    except _ERRORS as error:
+        return _page(ctx, "remove", notice(_why(ctx, error), "bad"), is_refused=True)
+    return _form(ctx, "remove", plan, wrong)
+
+
+async def _begin(ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str]) -> web.Response:
+    job = await ctx.machine.disk_jobs.request(plan, is_gone=bool(fields.get(_GONE)))
+    return _progress(ctx, job) if job.step is DiskStep.PREPARE else see_other(SCREEN)
+
+
+def _progress(ctx: RequestContext, job: DiskJob) -> web.Response:
+    t, value, cancel = ctx.t, "", ""
+    if job.step is not DiskStep.PREPARE:
+        label = t("replace.starting")
+    elif job.awaited:
+        label = t("replace.awaited", path=job.awaited)
+    elif job.percent is None:
+        label = t("replace.stopping")
+    else:
+        label, value = t("replace.copying_metadata"), f' value="{job.percent}"'
+    if job.step is DiskStep.PREPARE and not job.is_canceled:
+        cancel = f'<form method="post" action="{PAGE}/cancel">{button(t("cancel"), "")}</form>'
+    body = (
+        f'<p class="mono">{escape(job.plan.disk)}</p>'
+        f'<section class="card stack"><h2>{escape(label)}</h2>'
+        f'<progress class="bar" max="100"{value} aria-label="{escape(label)}"></progress></section>'
+        f"<p>{escape(t('job.wait'))}</p>{cancel}"
+    )
+    title = t("replace.move" if job.plan.target else "replace.remove")
+    return document(ctx, title, body, scripts=("maintenance.js",), back=PAGE)
+
+
+async def show_maintenance(ctx: RequestContext) -> web.StreamResponse:
+    machine = ctx.console.machine
+    if machine is None or (job := machine.disk_jobs.job) is None:
+        return await show_job(ctx)
+    if machine.jobs.job is not None and not machine.jobs.job.is_seen:
+        return await show_job(ctx)
+    is_starting = ctx.console.node is None and not machine.failure
+    if machine.disk_jobs.uses_files or (is_starting and not job.is_seen):
+        return _progress(ctx, job)
+    return see_other("/" if machine.failure else SCREEN)
+
+
+async def cancel(ctx: RequestContext) -> web.StreamResponse:
+    if ctx.console.machine is not None:
+        await ctx.console.machine.disk_jobs.cancel()
+    return see_other(PAGE)
+
+
+async def show_state(ctx: RequestContext) -> web.StreamResponse:
+    if (machine := ctx.console.machine) is None:
+        return as_json(None)
+    job = machine.disk_jobs.job
+    shown = None if job is None or job.is_seen else job.pack()
+    return as_json({"job": shown, "directories": await machine.settings.data_directories()})
+
+
+async def cancel_by_script(ctx: RequestContext) -> web.StreamResponse:
+    await set_up_machine(ctx).disk_jobs.cancel()
+    return as_json({})
+
+
+async def dismiss(ctx: RequestContext) -> web.StreamResponse:
+    await ctx.appliance.disk_jobs.dismiss()
+    return as_json({})
+
+
+ROUTES: Final = (
+    Route("GET", PAGE, show_maintenance),
+    Route("GET", f"{PAGE}/move", show_replace),
+    Route("POST", f"{PAGE}/move", replace, form=True),
+    Route("GET", f"{PAGE}/remove", remove),
+    Route("POST", f"{PAGE}/remove", remove, form=True),
+    Route("POST", f"{PAGE}/cancel", cancel, form=True),
+    Route("GET", "/api/box/disk-job", show_state),
+    Route("POST", "/api/box/disk-job/cancel", cancel_by_script),
+    Route("DELETE", "/api/box/disk-job", dismiss),
+)
