@@ -115,6 +115,8 @@ async def test_a_running_node_records_no_backup_that_lacks_a_missing_disk():
         await running.put(**NEW)
     configure(host, "/one", "/two")
     host.files.rename("/one", "/away")
+    async with host.running():
+        pass  # The next start finds nothing new about the disk, and must still look for it.
     async with host.running() as running:
         with pytest.raises(GarageLiteError, match="/one is missing"):
             await running.back_up()

@@ -396,6 +396,7 @@ class Disks:
         disk.on_change = self._note_change
         self._restore(disk)
         self._list([*self._disks, disk])
+        self._changed.set()  # It may have a fault from an earlier run, which `run` must look at.
         return disk
 
     def remove(self, disk: Disk) -> None:
