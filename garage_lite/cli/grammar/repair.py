@@ -14,7 +14,7 @@ _REPAIRS: Final = {
     "block-refs": "Propagate deletions of versions",
     "block-rc": "Recount block references",
     "aliases": "Fix bucket aliases",
-    "rebalance": "Move blocks to the correct data directory",
+    "rebalance": "Empty the read_only data directories, and even out the others",
     "clear-resync-queue": "Empty the block resync queue; run `repair blocks` afterwards",
     "scrub": "Read and check every block: start, pause, resume or cancel",
 }

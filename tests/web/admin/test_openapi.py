@@ -162,7 +162,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     }
     # For GiveUpClusterKey, see tests/cli/test_cluster_key.py.
     elsewhere |= {"CreateRecoveryKit", "GiveUpClusterKey", "ClusterLayoutSkipDeadNodes"}
-    elsewhere |= {"RemoveDisk", "CancelDiskJob"}  # see handlers/test_disk_jobs.py
+    elsewhere |= {"RemoveDisk", "CancelDiskJob"}  # see tests/disks/test_removal.py
     elsewhere.add("RemoveLostNodes")  # see health/test_lost_nodes.py
     assert set(OPERATIONS) - answers.asked == elsewhere
 

@@ -15,7 +15,7 @@ from typing import Final
 from garage_lite.core.block.pack_format import ID_BYTES
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.disk.monitor import SmallState
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import StorageFailed
 
 _TAG: Final = 1
 _ROWS: Final = 16
@@ -27,21 +27,10 @@ class PackPins:
 
     def __init__(self, state: SmallState) -> None:
         self._state = state
-        self._rows = [self._load(number) for number in range(_ROWS)]
+        self._rows = [_load(state.get, number) for number in range(_ROWS)]
         self._changing = asyncio.Lock()
         self.is_cleanup_due = any(self._rows)
         """Whether there may be stale files to remove, or pins that are no longer needed."""
-
-    def _load(self, number: int) -> dict[bytes, bytes]:
-        try:
-            stored = self._state.get(_name(number))
-        except DamagedRow:
-            return {}  # Either copy has the live records.
-        return {
-            packs[at : at + ID_BYTES]: directory
-            for directory, packs in (decode(stored, _TAG) if stored else ())
-            for at in range(0, len(packs), ID_BYTES)
-        }
 
     def get(self, pack: bytes) -> bytes | None:
         """Return the id of the directory to which a pack is pinned. Any thread may call this."""
@@ -69,6 +58,23 @@ class PackPins:
         ]
         await self._state.set(_name(number), encode(_TAG, grouped) if row else None)
         self._rows[number] = row
+
+
+def stored_pins(get: Callable[[str], bytes | None]) -> dict[bytes, bytes]:
+    """Return the directory id of each pinned pack, given the values of a node's state by name."""
+    return {pack: id for number in range(_ROWS) for pack, id in _load(get, number).items()}
+
+
+def _load(get: Callable[[str], bytes | None], number: int) -> dict[bytes, bytes]:
+    try:
+        grouped = decode(stored, _TAG) if (stored := get(_name(number))) else []
+    except StorageFailed:
+        return {}  # Either file of a pack has its live records.
+    return {
+        packs[at : at + ID_BYTES]: directory
+        for directory, packs in grouped
+        for at in range(0, len(packs), ID_BYTES)
+    }
 
 
 def _name(number: int) -> str:

@@ -14,6 +14,7 @@ from struct import Struct
 from typing import Final
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content
+from garage_lite.core.block.markers import readable_id
 from garage_lite.core.block.pack_format import (
     HEADER_BYTES,
     Location,
@@ -22,10 +23,13 @@ from garage_lite.core.block.pack_format import (
     pack_path,
 )
 from garage_lite.core.block.pack_index import PackState, decode_location, location_row, state_row
+from garage_lite.core.disk.block.directories import read_marker
 from garage_lite.core.disk.pack.blocking_io import list_packs
+from garage_lite.core.disk.pack.pins import stored_pins
 from garage_lite.core.disk.pack.scan import ScanResult, Stretch, scan_pack
 from garage_lite.core.errors import BlockCorrupt, StorageFailed
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Files, OpenMode
 
 GetRow = Callable[[bytes], bytes | None]
@@ -41,10 +45,13 @@ class StoppedPacks:
         self.paths: dict[bytes, str] = {}
         self.unlisted: dict[str, OSError] = {}
         """The data directories whose packs could not be listed."""
+        pins = stored_pins(lambda name: get_row(local_row(Table.NODE, f"state/{name}".encode())))
+        ids = {path: _id_of(files, path) for path in directories} if pins else {}
         for directory in directories:
             try:
                 for pack in list_packs(files, directory):
-                    self.paths.setdefault(pack, pack_path(directory, pack))
+                    if pins.get(pack) == ids.get(directory) or pins.get(pack) not in ids.values():
+                        self.paths.setdefault(pack, pack_path(directory, pack))
             except OSError as error:
                 self.unlisted[directory] = error
         self._files = files
@@ -139,6 +146,12 @@ class StoppedPacks:
                     entry = _ENTRY.pack(block[2:5], number.to_bytes(3), at.offset)
                     self._entries[_group_of(block)] += entry
         self._passes += 1
+
+
+def _id_of(files: Files, directory: str) -> bytes:
+    with suppress(OSError):
+        return readable_id(read_marker(files, directory).marker) or b""
+    return b""
 
 
 def _group_of(block: BlockHash) -> int:

@@ -23,6 +23,7 @@ from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
 from garage_lite.core.ids import BlockHash, BucketId, DataId
+from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -90,11 +91,16 @@ class Node:
         *,
         packs: bool | None = None,
         read_only: Sequence[str] = (),
+        log_file_bytes: int = LOG_FILE_BYTES,
     ) -> Node:
         files = files or SimFiles()
         entropy = SimEntropy(len(files.journal))
         metadata = await MetadataStore.open(
-            files, "/meta", SimClock(), entropy, MetadataOptions(suffix_bytes=SUFFIX_BYTES)
+            files,
+            "/meta",
+            SimClock(),
+            entropy,
+            MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=log_file_bytes),
         )
         replica = Replica(metadata)
         node = cls(files, metadata, replica, lone_tables(replica, SimClock(), entropy), entropy)

@@ -19,6 +19,7 @@ from tests.sim.harness.files import SimFiles
 CONTENTS = [noise(number, 9000) for number in range(12)]
 OLD = {"/old": 1}
 BOTH = {"/old": 1, "/new": 1}
+_LOG_BYTES = 128 * 1024
 
 
 class Box:
@@ -29,7 +30,7 @@ class Box:
         box, files = cls(), FaultyFiles(sim)
         box.sim, box.old, box.new = sim, files.disk("/old"), files.disk("/new")
         files.journal, files.paths = sim.journal, sim.paths
-        box.node = node = await Node.open(files, directories, **options)
+        box.node = node = await Node.open(files, directories, log_file_bytes=_LOG_BYTES, **options)
         box.files, box.are_peers_up, box.has_backup = node.store.files, True, False
         box.files.compaction.is_in_doubt = bool
         box.runner = WorkerRunner(node.clock, lambda: True)
@@ -93,7 +94,7 @@ async def filled(**options) -> SimFiles:
     """Return a stopped node that has the contents in three packs in /old."""
     sim = SimFiles()
     for first in range(0, len(CONTENTS), 4):
-        node = await Node.open(sim, OLD, **options)
+        node = await Node.open(sim, OLD, log_file_bytes=_LOG_BYTES, **options)
         for number in range(first, first + 4):
             await node.put(CONTENTS[number], number)
         await node.close()

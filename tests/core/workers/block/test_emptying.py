@@ -10,8 +10,9 @@ import pytest
 
 from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.disk.pack import move
+from garage_lite.core.disk.pack.stopped import StoppedPacks
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.health.disks import DiskState
+from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.workers.runtime.job import JobState
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.emptying_node import (
@@ -28,7 +29,6 @@ from tests.sim.harness.blocks import sequential_share
 from tests.sim.harness.loop import run
 
 NEW = {"/new": 1}
-medium = pytest.mark.tier("medium")
 
 
 @pytest.fixture(autouse=True)
@@ -155,6 +155,7 @@ def test_damage_is_healed_from_a_peer_or_named(fault):
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("fault", ["bad sector", "corruption"])
 def test_damaged_single_files(fault):
     async def scenario():
@@ -191,7 +192,7 @@ def test_bad_areas_come_last_and_are_read_a_few_times():
     run(scenario())
 
 
-@medium
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("helper", ["peer", "backup"])
 def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
     async def scenario():
@@ -212,7 +213,7 @@ def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
     run(scenario())
 
 
-@medium
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "disk, fault, words",
     [
@@ -258,6 +259,7 @@ def test_a_disk_that_is_gone_for_good():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_configured", [True, False])
 def test_the_old_files_are_used_again_if_the_new_disk_is_lost(is_configured):
     async def scenario():
@@ -277,6 +279,7 @@ def test_the_old_files_are_used_again_if_the_new_disk_is_lost(is_configured):
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_canceled", [False, True])
 def test_deleted_blocks_do_not_return_from_the_old_files(is_canceled):
     async def scenario():
@@ -287,7 +290,9 @@ def test_deleted_blocks_do_not_return_from_the_old_files(is_canceled):
         await box.waiting("not connected")
         await delete(box.node, CONTENTS[1:])
         await asyncio.sleep(20)
-        assert len(files_in(box.sim, "/new/packs")) == 1
+        (kept,) = files_in(box.sim, "/new/packs")
+        offline = StoppedPacks(box.sim, ["/old", "/new"], box.node.replica.durable.get)
+        assert list(offline.paths.values()) == [kept]
         if is_canceled:
             await box.jobs.cancel(box.directory("/old"))
         box = await Box.open(await box.close())
@@ -323,6 +328,7 @@ def test_it_resumes_without_copying_again_and_counts_nothing_twice():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_a_disk_can_be_emptied_back_after_a_cancellation():
     async def scenario():
         box = await Box.open(await filled())
@@ -334,6 +340,25 @@ def test_a_disk_can_be_emptied_back_after_a_cancellation():
         await asyncio.sleep(20)
         await box.check()
         await (await Box.open(await box.close(), OLD)).check()
+
+    run(scenario())
+
+
+@pytest.mark.tier("medium")
+def test_a_torn_pack_on_a_disk_that_is_being_emptied_is_indexed_and_moved():
+    async def scenario():
+        box = await Box.open(await filled(), OLD)
+        await box.node.put(b"last", 99)
+        path, _ = box.node.position(named(b"last"))
+        box.directory("/old").disk.note(DiskEvent.EMPTYING_STARTED)
+        await box.files.disks.save()
+        sim = box.sim.copy()
+        sim.open(path, move.OpenMode.UPDATE).write_at(4096, [b"torn"])
+        box = await Box.open(sim)
+        assert not box.files.is_indexing
+        await box.start()
+        await box.finished()
+        await check_without_old_disk(box, [*CONTENTS, b"last"])
 
     run(scenario())
 
@@ -382,8 +407,8 @@ def test_a_power_cut_at_any_point(packs):
 
 @pytest.mark.tier("simulated-disks")
 def test_any_one_call_may_fail():
-    async def scenario(sim, nth):
-        box, calls = await Box.open(sim), []
+    async def scenario(nth):
+        box, calls = await Box.open(sim := await filled()), []
 
         def fault(call, path):
             calls.extend([call] * path.startswith(("/old", "/new")))
@@ -397,6 +422,5 @@ def test_any_one_call_may_fail():
         await check_without_old_disk(box)
         return len(calls)
 
-    sim = run(filled())
-    for nth in range(1, run(scenario(sim.copy(), -1)) + 1):
-        run(scenario(sim.copy(), nth), nth)
+    for nth in range(1, run(scenario(-1)) + 1):
+        run(scenario(nth), nth)

@@ -56,6 +56,7 @@ def test_whole_packs_move_and_a_second_run_moves_nothing():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_the_old_files_stay_while_another_program_may_be_copying_them():
     async def scenario():
         box = await Box.open(await filled(), GROWN)
@@ -68,6 +69,7 @@ def test_the_old_files_stay_while_another_program_may_be_copying_them():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("fault", ["is_full", "is_dead", "is_gone", "bad sectors", "single files"])
 def test_it_fails_if_something_cannot_move(fault):
     async def scenario():
@@ -98,6 +100,7 @@ def test_a_read_only_directory_can_be_removed_once_it_is_done(packs):
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("end", ["no room", "lost", "canceled"])
 def test_it_is_not_done_unless_the_read_only_directory_was_saved(end):
     async def scenario():
