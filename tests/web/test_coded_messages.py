@@ -18,13 +18,23 @@ def placeholders(text):
     return set(re.findall(r"\{(\w+)\}", text))
 
 
+def literal(argument, nodes):
+    """Return a literal argument, or the literal that was last assigned to it in an earlier line."""
+    if isinstance(argument, ast.Name):
+        earlier = (n for n in nodes if isinstance(n, ast.Assign) and n.lineno < argument.lineno)
+        own = (n for n in earlier if ast.unparse(n.targets[0]) == argument.id)
+        argument = max(own, key=lambda each: each.lineno).value
+    return ast.literal_eval(argument)
+
+
 def test_every_code_has_a_translation_with_the_same_values():
     found = set()
     for path in Path(garage_lite.__file__).parent.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        for node in ast.walk(ast.parse(text)) if "import coded" in text else ():
+        nodes = list(ast.walk(ast.parse(text))) if "import coded" in text else []
+        for node in nodes:
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "coded":
-                code, english = map(ast.literal_eval, node.args)
+                code, english = (literal(each, nodes) for each in node.args)
                 values = {keyword.arg for keyword in node.keywords}
                 assert placeholders(english) == placeholders(coded_catalog("fr")[code]) == values
                 found.add(code)

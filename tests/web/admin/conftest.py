@@ -121,6 +121,11 @@ class MetadataVolume(LocalFiles):
         return -1
 
 
+def add_metadata_disk(disks, tmp_path: Path) -> None:
+    disk = disks.add(DiskRole.METADATA, str(tmp_path / "meta"), "metadata")
+    disk.probe_path, disk._files = str(tmp_path / "probe"), MetadataVolume()
+
+
 def metadata_volume(lone: Lone) -> MetadataVolume:
     return next(disk for disk in lone.context.disks if disk.role is DiskRole.METADATA)._files
 
@@ -141,10 +146,8 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     block_files = await open_packed(
         files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
     )
-    metadata_disk = block_files.disks.add(DiskRole.METADATA, str(tmp_path / "meta"), "metadata")
-    metadata_disk.probe_path, metadata_disk._files = str(tmp_path / "probe"), MetadataVolume()
-    leases = BlockLeases()
-    blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, leases)
+    add_metadata_disk(block_files.disks, tmp_path)
+    blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, BlockLeases())
     keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)
     budget = MemoryBudget(16 * MIB)
     storage = Storage(tables, blocks, disk.clock, entropy, budget, HERE, b"b" * 16, keyring=keyring)
