@@ -363,6 +363,24 @@ def test_a_torn_pack_on_a_disk_that_is_being_emptied_is_indexed_and_moved():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
+def test_the_old_disk_is_kept_and_copied_again_if_the_new_one_is_lost_before_the_end():
+    async def scenario():
+        box = await Box.open(await filled(), {**BOTH, "/third": 1})
+        box.has_backup = True
+        box.spoil(CONTENTS[0])
+        await box.start(target="/new")
+        await box.waiting("backup")
+        box.new.is_gone, box.has_backup = True, False
+        await box.waiting("/new")
+        await box.start("/new", is_gone=True)
+        await box.finished("/new")
+        assert (await box.finished()).record.lost_files == ["file 0"]
+        await (await Box.open(await box.close(), {"/third": 1})).check(CONTENTS[1:])
+
+    run(scenario())
+
+
 def test_the_preferred_disk_gets_the_data():
     async def scenario():
         box = await Box.open(await filled(), {**BOTH, "/third": 9})

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
 from typing import Final
 
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.stale import use_stale_packs
-from garage_lite.core.errors import NodeError
-from garage_lite.core.health.disks import Cause, DiskEvent, DiskState
+from garage_lite.core.errors import DiskUnavailable, NodeError
+from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.block.emptying.copying import DirectoryCopy
 from garage_lite.core.workers.block.emptying.healing import Healers, heal
@@ -73,12 +73,21 @@ class Emptying:
             self._healers.queue.notify()
 
     async def run(self) -> None:
+        while not await self._run_once():
+            log.warning("Another disk was given up, so %s is looked at again.", self.source.path)
+            self._blocks.single_files.io.abandoned.discard(self.source)
+            self._is_copied = False
+
+    async def _run_once(self) -> bool:
+        """Return False if a directory that may have had some of the copies is no longer used."""
+        used = self._blocks.packs.io.used_directories
         copy = DirectoryCopy(self._store, self.source, self.record, self._save, self._note_progress)
         with closing(copy):
             self._copy = copy
             while True:
                 try:
-                    return await self._advance(copy)
+                    await self._advance(copy)
+                    return await self._give_up_disk(used)
                 except NodeError as error:
                     self._report(error.message)
                 await asyncio.sleep(RETRY_SECONDS)
@@ -93,12 +102,22 @@ class Emptying:
             self._is_copied, record.done_bytes = True, record.total_bytes
             self._report(None)
         if record.is_gone:  # Until then, its blocks are only out of reach.
-            await self._give_up_disk()
+            await self._give_up_disk(())
         if record.needs_healing:
             await heal(self._healers, record, self._report)
-        await self._give_up_disk()
 
-    async def _give_up_disk(self) -> None:
+    def _check_targets(self) -> None:
+        """Raise DiskUnavailable if a disk that has some of the copies is out of reach."""
+        pins, last = self._blocks.packs.io.pins, self._copy.target if self._copy else None
+        holders = set(map(pins.get, pins.packs()))
+        for each in self._blocks.directories:
+            is_target = each is not self.source and (each is last or each.id in holders)
+            if is_target and each.disk.state in UNAVAILABLE:
+                text = "The disk of {path} has some of the copies, and can't be read."
+                raise DiskUnavailable(coded("disk.job.target_away", text, path=each.path))
+
+    async def _give_up_disk(self, used: Sequence[BlockDirectory]) -> bool:
+        """Change nothing, and return False, if one of the `used` directories has been given up."""
         blocks, disk = self._blocks, self.source.disk
         if disk.state is not DiskState.EMPTIED:
             await blocks.disks.examine()
@@ -109,9 +128,14 @@ class Emptying:
                 if is_known and other is not disk and other.space.device == disk.space.device
             ]
             await self._save()
+            if not self.record.is_gone:
+                if any(each.is_emptied for each in used):
+                    return False
+                self._check_targets()
             disk.note(DiskEvent.EMPTYING_FINISHED)
         await blocks.disks.save()
         if self.record.is_gone:
             await use_stale_packs(blocks, self.source)
         blocks.packs.io.pins.is_cleanup_due = True
         blocks.space.count_again()
+        return True
