@@ -31,7 +31,7 @@ def test_every_code_has_a_translation_with_the_same_values():
     found = set()
     for path in Path(garage_lite.__file__).parent.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
-        nodes = list(ast.walk(ast.parse(text))) if "import coded" in text else []
+        nodes = list(ast.walk(ast.parse(text))) if "coded import" in text else []
         for node in nodes:
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "coded":
                 code, english = (literal(each, nodes) for each in node.args)

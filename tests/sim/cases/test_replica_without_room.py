@@ -12,8 +12,6 @@ from tests.sim.cases.bulk import queue_of
 from tests.sim.cases.limited_space import BLOCK, LIMIT, delete, limit, put, simulate
 from tests.sim.harness.blocks import DATA, stored_blocks
 
-pytestmark = pytest.mark.tier("medium")
-
 OBJECTS, BLOCKS = 3, 12
 
 
@@ -40,8 +38,8 @@ async def give_room(node):
 @pytest.mark.parametrize(
     ("fault", "bulk"),
     [
-        ("limit", False),
-        ("ENOSPC", True),
+        pytest.param("limit", False, marks=pytest.mark.tier("medium")),
+        pytest.param("ENOSPC", True, marks=pytest.mark.tier("medium")),
         pytest.param("EROFS", False, marks=pytest.mark.tier("slow")),
         pytest.param("EIO", False, marks=pytest.mark.tier("slow")),
     ],
@@ -87,6 +85,7 @@ def test_a_disk_that_passes_every_check_and_refuses_every_block_is_tried_ever_le
     simulate(test)
 
 
+@pytest.mark.tier("medium")
 def test_deleted_blocks_make_room_while_fetches_are_paused():
     async def test(cluster):
         first, _, node = cluster.nodes
@@ -104,6 +103,7 @@ def test_deleted_blocks_make_room_while_fetches_are_paused():
     simulate(test)
 
 
+@pytest.mark.tier("medium")
 def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
     async def test(cluster):
         first, _, node = cluster.nodes
