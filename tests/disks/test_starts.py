@@ -243,6 +243,16 @@ async def test_a_read_only_disk_is_read_and_takes_writes_again(box, names):
         await box.put(LATER, "second")
 
 
+@pytest.mark.parametrize("is_ours", [True, False])
+async def test_a_bad_sector_in_the_marker_leaves_the_blocks_readable(box, is_ours):
+    box.second.bad_bytes.add((f"{box.root}/second/{MARKER_NAME}", 0))
+    if not is_ours:
+        (box.root / "second" / POSITION_NAME).write_bytes(b"of another node's metadata")
+    async with box.running():
+        await (box.assert_stored if is_ours else box.assert_unavailable)(SECOND)
+        assert box.store.writes_packs
+
+
 async def test_an_emptied_disk_is_neither_needed_nor_used_until_it_is_made_new(box):
     async with box.running() as store:
         await store.delete(named(SECOND))

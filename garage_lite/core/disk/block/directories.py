@@ -49,6 +49,7 @@ from garage_lite.core.disk.fs.atomic import (
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.monitor import (
+    DISK_ERRNOS,
     DISK_MISSING,
     NO_SPACE_ERRNOS,
     STATES,
@@ -74,6 +75,8 @@ for resync."""
 DISK_JOBS: Final = "disk jobs"
 """The name under which the jobs that empty directories are stored."""
 _MARKER_BYTES_MAX: Final = 4096
+_STORE_ID_BYTES: Final = 16
+"""The start of a position file."""
 _PROBE: Final = "probe"
 _OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
 REMEMBERED: Final = "data_directories"
@@ -107,7 +110,7 @@ class BlockDirectory:
         self._reserve = reserve
         self._marker = f"{directory.path}/{MARKER_NAME}"
         self.files = MonitoredFiles(disks)
-        self._unmonitored = disks.files
+        self._disks, self._unmonitored = disks, disks.files
 
     @property
     def weight(self) -> int:
@@ -192,7 +195,7 @@ class BlockDirectory:
         _replace_beside_marker(self.files, self.path, name, b"")
 
     def _raise_format(self, files: Files) -> None:
-        marker = self._marker_text(files) or ""
+        marker = self._recognized_marker(files) or ""
         if with_packs(marker) != marker:
             _replace_beside_marker(files, self.path, MARKER_NAME, with_packs(marker).encode())
 
@@ -211,8 +214,28 @@ class BlockDirectory:
             self.disk.note_error(error, is_write=False)
             return False
 
+    def _has_own_position(self, files: Files) -> bool:
+        """Return whether the directory was last used with this node's metadata. Raises OSError."""
+        ours = [disk.path for disk in self._disks if disk.role is DiskRole.METADATA]
+        here, *stores = (
+            read_whole(files, f"{path}/{POSITION_NAME}", _STORE_ID_BYTES)
+            for path in (self.path, *ours)
+        )
+        return bool(here) and here in stores
+
+    def _recognized_marker(self, files: Files) -> str | None:
+        """Like `_marker_text`, but one bad sector does not put all the blocks out of reach. Older
+        releases refuse an unreadable marker, so its format needs no change."""
+        try:
+            return self._marker_text(files)
+        except OSError as error:
+            if error.errno not in DISK_ERRNOS or not self._has_own_position(files):
+                raise
+            self.disk.note_error(error, is_write=False)
+            return with_packs(marker_text(self.id, ""))
+
     def _open(self, files: Files) -> bool:
-        text = self._marker_text(files)
+        text = self._recognized_marker(files)
         if readable_id(text) != self.id:
             self.disk.note(DiskEvent.VANISHED, DISK_MISSING if text is None else _OTHER_DISK)
             return False
