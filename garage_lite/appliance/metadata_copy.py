@@ -26,7 +26,7 @@ from garage_lite.core.disk.fs.foreign import is_system_entry, own_names, remove_
 from garage_lite.core.disk.high_water import read_mark
 from garage_lite.core.disk.losses import record_loss
 from garage_lite.core.disk.lsm.parity import finish
-from garage_lite.core.disk.lsm.recovery import load_manifest
+from garage_lite.core.disk.lsm.recovery import load_manifest, write_manifest
 from garage_lite.core.disk.lsm.sstable_files import SSTableFile
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, numbered_path, numbers_in
 from garage_lite.core.disk.monitor import DISK_ERRNOS
@@ -241,10 +241,12 @@ class MetadataCopy:
             replace_whole(self._files, new, _RPC_SECRET, f"{secret}\n".encode())
 
     def _record_losses(self) -> None:
-        """Repair the SSTables from their parity, and record what the zeros may have cost."""
+        """Repair the store from its redundancy, and record what the zeros may have cost."""
         files, store = self._files, f"{self._plan.new_metadata}/{METALOG}"
         names = own_names(files, store)
         loaded = load_manifest(files, store, names)
+        if loaded is not None and loaded.damaged:  # The node would blame its new disk.
+            write_manifest(files, store, loaded.manifest)
         for entry in loaded.manifest.sstables if loaded else ():
             with closing(SSTableFile(files, store, entry.number, entry.size)) as sstable:
                 if {sstable.path, sstable.parity_path} & self._holes.keys():

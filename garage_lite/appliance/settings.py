@@ -11,12 +11,14 @@ from garage_lite.appliance.data_locations import DATA, METADATA
 from garage_lite.appliance.disk_plan import directories
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags
-from garage_lite.core.block.markers import MARKER_NAME, marker_node
+from garage_lite.core.block.markers import MARKER_NAME, marker_id, marker_node
 from garage_lite.core.disk.block.directories import is_unused
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import ConfigError, DataDirError
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.core.text.coded import coded
 from garage_lite.system import environment
 from garage_lite.web.console.state.machine import Addresses
 
@@ -55,10 +57,14 @@ class SettingsFile:
     async def data_directories(self) -> list[str]:
         return [each.path for each in directories(await asyncio.to_thread(self.read))[1]]
 
-    async def add_data_directory(self, path: str) -> None:
-        await self.change(lambda text: self._with_data_directory(text, path))
+    async def add_data_directory(
+        self, path: str, state_of: Callable[[str], DiskState] = lambda _: DiskState.WORKING
+    ) -> None:
+        await self.change(lambda text: self._with_data_directory(text, path, state_of))
 
-    def _with_data_directory(self, text: str, path: str) -> str:
+    def _with_data_directory(
+        self, text: str, path: str, state_of: Callable[[str], DiskState]
+    ) -> str:
         """Add the directory for blocks below `path`. Each disk's share follows its size."""
         config, added = load(self.path, appliance_flags()), f"{path}/{DATA}"
         if any(each.path == added for each in config.data_dir):
@@ -68,6 +74,15 @@ class SettingsFile:
         is_new = is_unused(self._files, added) and not self._files.exists(f"{path}/{METADATA}")
         if not (is_ours or is_new):
             raise DataDirError(f"{path} holds the data of another node")
+        if is_ours and state_of(marker_id(added, self._marker(added)).hex()) is DiskState.EMPTIED:
+            raise DataDirError(
+                coded(
+                    "replace.emptied",
+                    "{path} holds old data that the node has moved away. Erase the disk to use it"
+                    " again.",
+                    path=path,
+                )
+            )
         size = self._files.total_bytes
         entries: list[dict[str, Any]] = [
             {"path": each.path, "read_only": True}
@@ -79,8 +94,11 @@ class SettingsFile:
         return with_setting(text, "", "data_dir", entries)
 
     def _marked_by(self, directory: str) -> str:
+        return marker_node(self._marker(directory))
+
+    def _marker(self, directory: str) -> str:
         marker = read_whole(self._files, f"{directory}/{MARKER_NAME}", 4 * KIB) or b""
-        return marker_node(marker.decode("utf-8", "replace"))
+        return marker.decode("utf-8", "replace")
 
     async def change(self, edit: Callable[[str], str]) -> None:
         """Replace the text by what `edit` returns for it. `edit` may block."""

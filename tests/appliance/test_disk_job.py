@@ -97,6 +97,7 @@ class PowerCut(BaseException):
 @pytest.mark.parametrize(
     "name", [UNFINISHED_NAME, "settings.json", MOVED_NAME, "garage.toml.draft", "garage.toml.new"]
 )
+@pytest.mark.tier("medium")
 async def test_the_job_continues_after_a_power_cut_in_its_first_step(box, name) -> None:
     opens, job = box.files.open, await box.jobs.request(await box.jobs.plan("", str(box.new)))
 
@@ -116,6 +117,7 @@ async def test_the_job_continues_after_a_power_cut_in_its_first_step(box, name) 
     check_replaced(box)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("step", list(DiskStep))
 async def test_a_step_that_was_done_but_not_recorded_copies_nothing_again(box, step) -> None:
     box.outcome = "running"

@@ -16,6 +16,7 @@ from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.web.console.state.disk_job import DiskPlan
 from tests.appliance.failing_box import Box
 
+pytestmark = pytest.mark.tier("medium")
 OPTIONS = MetadataOptions(log_file_bytes=32 * PAGE_BYTES)
 FLUSHED = {b"\x01%04d" % n: random.Random(n).randbytes(1000) for n in range(100)}
 LOGGED = {b"\x02%d" % n: b"value" for n in range(3)}

@@ -30,7 +30,7 @@ COMMANDS: Final = (
     ),
     command(
         "disk replace",
-        "Move a disk's data and metadata to a new disk, so that it can be unplugged",
+        "Move a disk's data and metadata to a new disk",
         Positional("OLD", DISK.about, kind="file"),
         Positional("NEW", "An existing folder on the new disk", kind="file"),
         *_JOB_OPTIONS,

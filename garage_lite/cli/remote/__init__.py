@@ -23,4 +23,8 @@ imports        `import` and `import-status`
 import_users   `import --users`
 mirror         the `mirror` commands
 losses         the `loss` commands
+disks          `disk list` and `disk acknowledge`
+disk_jobs      starts and follows the node's job that empties a disk
+disk_replace   `disk replace` and `disk remove`, with the steps that change this machine's files
+disk_appliance hands those commands to an appliance
 """

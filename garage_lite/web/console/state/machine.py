@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.console.state.disk_job import DiskJobs
@@ -184,8 +185,8 @@ class MachineSettings(Protocol):
 
     async def data_directories(self) -> list[str]: ...
 
-    async def add_data_directory(self, path: str) -> None:
-        """Store blocks below `path` too."""
+    async def add_data_directory(self, path: str, state_of: Callable[[str], DiskState]) -> None:
+        """Store blocks below `path` too. `state_of` returns the last state of a disk by its id."""
         ...
 
     @property

@@ -34,7 +34,7 @@ async def add_disk(ctx: RequestContext) -> web.StreamResponse:
     if problem := (await machine.probe(path)).problem:
         return await _disks_page(ctx, ctx.t(f"storage.{problem}", path=path))
     try:
-        await machine.settings.add_data_directory(path)
+        await machine.settings.add_data_directory(path, ctx.node.admin.disks.stored_state)
     except (GarageLiteError, OSError) as error:
         return await _disks_page(ctx, not_saved_text(ctx, error))
     state = "begun" if machine.settings.restart() else "needed"
@@ -51,7 +51,7 @@ async def _disks_page(
     t = ctx.t
     tiles = "".join(
         disks.tile(ctx, disk, disks.CHOICE + disk.id == picked, holds_backup)
-        for disk in disks.usable_disks(await disks.list_disks(ctx))
+        for disk in disks.usable_disks(disks.with_erasing(await disks.list_disks(ctx)))
     )
     form = (
         '<form class="card stack wide" method="post" action="/disks"><fieldset class="stack">'

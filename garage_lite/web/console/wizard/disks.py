@@ -25,6 +25,8 @@ KEPT: Final = "kept"
 """Replaces the state "ours" in a restore, where the node on such a disk does not resume."""
 REUSED: Final = "reused"
 """The state, and the suffix of the id, of the option that uses a Linux disk without erasing it."""
+ERASED: Final = "erased"
+"""The suffix of the id of the option that erases a disk with Garage Lite's data."""
 HOLDS_BACKUP: Final = "holds_backup"
 """The code of the refusal to erase a disk with a backup, and the field that overrides it."""
 FOLDER: Final = "garage-lite"
@@ -55,6 +57,12 @@ def usable_disks(disks: Sequence[HostDisk]) -> list[HostDisk]:
     return sorted(free, key=lambda disk: (order[disk.state], disk.kind == "sd", -disk.size))
 
 
+def with_erasing(disks: Sequence[HostDisk]) -> list[HostDisk]:
+    """Add an option to erase each of Garage Lite's own disks, such as one that was replaced."""
+    own = (disk for disk in disks if disk.state == "ours")
+    return [*disks, *(disk._replace(id=f"{disk.id}:{ERASED}", state="full") for disk in own)]
+
+
 async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, str]) -> str:
     """Mount the chosen disk and return its data directory. The disk is formatted unless it is
     already a Garage Lite disk, or the choice is to keep its files.
@@ -67,9 +75,9 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     disk = next((each for each in await privileged.disks() if each.id == id), None)
     if disk is None:
         raise Refused("changed")
-    if mode:
+    if mode and mode != ERASED:
         done = await privileged.call("reuse_disk", disk=id)
-    elif disk.state == "ours":
+    elif disk.state == "ours" and not mode:
         done = await privileged.call("mount_disk", disk=id)
     else:
         typed = fields.get(f"{ERASE}{disk.name}", "").strip().lower()

@@ -97,7 +97,7 @@ async def show_replace(
         for each in await machine.locations()
         if not each.existing_node and not plan.data.startswith(f"{each.path}/")
     ]
-    found = await disks.list_disks(ctx)
+    found = disks.with_erasing(await disks.list_disks(ctx))
     choices = storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)
     return _form(ctx, "move", plan, wrong, choices)
 

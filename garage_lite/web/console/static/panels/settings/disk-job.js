@@ -45,6 +45,7 @@ export function BoxJob({ job, isOffline, reload }) {
       run: () => request("/api/box/disk-job/cancel", { body: {} }).then(reload),
     };
   const dismiss = () => reloadAfter(request("/api/box/disk-job", { method: "DELETE" }), reload);
+  const stuck = job.step === "empty" && job.awaited ? { disk: plan.data, state: "waiting" } : null;
   const hasMoved = plan.metadata && job.step !== "prepare";
   return html`<section class="card stack">
     <div>
@@ -58,7 +59,7 @@ export function BoxJob({ job, isOffline, reload }) {
       cancel=${cancel}
       actions=${
         progress
-          ? html`<${GiveUp} node="self" report=${report} reload=${reload} />`
+          ? html`<${GiveUp} node="self" report=${stuck ?? report} reload=${reload} />`
           : html`<${AsyncButton} class="button small" run=${dismiss}>${t("close")}<//>`
       }
     >
