@@ -58,3 +58,5 @@ def test_block_info_and_purge(node: FakeNode, cli: Cli) -> None:
         "Purged 1 blocks: deleted 2 block refs, 3 versions, 4 objects, 5 multipart uploads\n"
     )
     assert node.last("PurgeBlocks")["body"] == ["ab" * 32]
+    code, _, err = cli("block", "purge", "--yes", "ab" * 32, "cd" * 32)
+    assert code == 1 and "still have references: 1" in err

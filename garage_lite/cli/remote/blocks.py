@@ -83,3 +83,8 @@ async def block_purge(context: Context, api: Api) -> None:
         f" {done['versionsDeleted']} versions, {done['objectsDeleted']} objects,"
         f" {done['uploadsDeleted']} multipart uploads"
     )
+    if left := len(context.values["hash"]) - done["blocksPurged"]:
+        raise CommandFailed(
+            f"Blocks that still have references: {left}. See `garage-lite block info`, and run the"
+            " purge again."
+        )

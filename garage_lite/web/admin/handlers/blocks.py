@@ -97,23 +97,22 @@ async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
     for block in blocks:
         await _refuse_locked(context, block)
     for block in blocks:
-        for one in await _users(context, block):
-            if not one.reference.deleted:
-                await _purge(context, block, one, counts)
+        live = await _live_references(context, block)
+        users = await users_of(context.storage.tables, live[:_REFERENCES_MAX])
+        before = counts["blockRefsPurged"]
+        for one in users:
+            await _purge(context, block, one, counts)
         await context.blocks.queue_resync(block)
-        counts["blocksPurged"] += 1
+        counts["blocksPurged"] += counts["blockRefsPurged"] - before == len(live)
     context.workers.resync.notify()
     return counts
 
 
 async def _refuse_locked(context: AdminContext, block: BlockHash) -> None:
     """Raise a bad request if a locked version uses the block, before anything is purged."""
-    for one in await _users(context, block):
-        if (
-            isinstance(one.user, ObjectUser)
-            and not one.reference.deleted
-            and _may_be_locked(context, one)
-        ):
+    live = await _live_references(context, block)
+    for one in await users_of(context.storage.tables, live[:_REFERENCES_MAX]):
+        if isinstance(one.user, ObjectUser) and _may_be_locked(context, one):
             try:
                 prefix = object_prefix(one.reference.bucket, one.user.key)
                 await check_removable(context.storage, prefix, one.user.version)
@@ -160,6 +159,10 @@ async def _purge(
 async def _users(context: AdminContext, block: BlockHash) -> list[BlockUser]:
     found = await _references(context, block)
     return await users_of(context.storage.tables, found[:_REFERENCES_MAX])
+
+
+async def _live_references(context: AdminContext, block: BlockHash) -> list[Reference]:
+    return [one for one in await _references(context, block) if not one.deleted]
 
 
 async def _references(context: AdminContext, block: BlockHash) -> list[Reference]:

@@ -81,6 +81,16 @@ async def test_purging_a_block_takes_what_needs_it(lone: Lone) -> None:
     assert (await lone.do("InspectObject", {"bucketId": bucket, "key": "other"}))["versions"]
 
 
+async def test_a_block_counts_as_purged_only_with_its_last_reference(
+    lone: Lone, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("garage_lite.web.admin.handlers.blocks._REFERENCES_MAX", 1)
+    await used_twice(lone)
+    for purged in (0, 1):
+        done = await lone.here("PurgeBlocks", [BLOCK])
+        assert (done["blocksPurged"], done["blockRefsPurged"]) == (purged, 1)
+
+
 async def test_a_block_of_a_locked_version_is_not_purged(lone: Lone) -> None:
     bucket = await used_twice(lone)
     default = DefaultRetention(LockMode.GOVERNANCE, days=1)
