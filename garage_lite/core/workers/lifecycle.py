@@ -95,6 +95,8 @@ DAYS_MISSED_MAX: Final = 7
 """If more days have passed since the last run, the worker pauses for a day. The node was either
 off, or its clock has been wrong since it started."""
 _ROW: Final = "lifecycle"
+_GAP_ROW: Final = "lifecycle gap"
+"""The day of the last run that did not follow one on the day before, and its predecessor's."""
 _NEVER: Final = -1
 
 
@@ -188,6 +190,8 @@ class LifecycleWorker:
             await self._checkpoint(self._run._replace(day=day))
         if day <= self._run.day:
             return False
+        if day != self._run.day + 1:
+            await self._rows.set(_GAP_ROW, msgpack.packb([day, self._run.day]))
         await self._checkpoint(LifecycleRun(day, running=True))
         return True
 
@@ -255,8 +259,11 @@ class LifecycleWorker:
         await asyncio.sleep(min(max(seconds, 0.01), POLL_SECONDS))
 
     def last_completed(self) -> str:
-        """Return the date of the last run, or "never". During a run, return the previous day."""
+        """Return the date of the last run that has ended, or "never"."""
         day = self._run.day - self._run.running
+        if self._run.running and (gap := self._rows.get(_GAP_ROW)) is not None:
+            resumed, previous = msgpack.unpackb(gap)
+            day = previous if resumed == self._run.day else day
         if day <= _NEVER:
             return "never"
         return datetime.fromtimestamp(day * self.calendar.day_ms / 1000, UTC).date().isoformat()

@@ -41,6 +41,18 @@ async def test_it_tells_the_day_of_its_last_run(w: Expiring) -> None:
     assert w.worker.last_completed() == today.isoformat()
 
 
+async def test_a_day_without_a_run_is_not_called_completed(w: Expiring) -> None:
+    await w.rules(rule(days=9))
+    for days in (0, 3, 1):
+        before = w.worker.last_completed()
+        w.days += days
+        w.worker._clock._seen = None
+        await w.worker.work()
+        assert w.worker.progress().progress and w.worker.last_completed() == before
+        await w.run()
+        assert w.worker.last_completed() != before
+
+
 async def test_objects_go_at_the_end_of_their_last_day(w: Expiring) -> None:
     await w.rules(rule(prefix="logs/", days=2), rule(prefix="tmp/", days=1, enabled=False))
     await w.fill("logs/a", "logs/b", "other", "tmp/c", "logs.d")
