@@ -30,7 +30,7 @@ class DrainWatch:
         self._store = store
         self._layout = layout
         self._first_leaf: dict[str, int] = {}
-        """The leaf in which a block was last seen, by data directory. Earlier leaves are empty."""
+        """The leaf in which a block was last seen, by data directory."""
         self._polls = 0
         self.empty: bool | None = None
         """Whether no block is left. None if this node still owns a partition or has not been
@@ -44,7 +44,10 @@ class DrainWatch:
             self._polls += 1
             return IDLE
         self._polls = 0
-        self.empty = not (has_unchecked_references(self._store) or await self._any_block())
+        is_resumed = bool(self._first_leaf)
+        is_left = has_unchecked_references(self._store) or await self._any_block()
+        # Blocks appear in earlier leaves when packs are indexed, as after a disk has returned.
+        self.empty = not (is_left or (is_resumed and await self._any_block()))
         return IDLE
 
     async def wait(self) -> None:

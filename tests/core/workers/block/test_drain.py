@@ -58,3 +58,20 @@ def test_what_is_left_is_seen_until_it_is_gone() -> None:
         await host.close()
 
     run(scenario())
+
+
+def test_a_block_that_appears_behind_the_search_is_not_overlooked() -> None:
+    async def scenario() -> None:
+        host = await Node.open()
+        layout = await layout_of(host)
+        early, late = sorted((noise(number, 40) for number in range(2)), key=named)
+        await host.orphan(late)
+        watch = DrainWatch(host.store, layout)
+        await leave(layout)
+        assert await said(watch) is False
+        await host.orphan(early)
+        await host.store.files.delete(named(late))
+        assert await said(watch) is False
+        await host.close()
+
+    run(scenario())
