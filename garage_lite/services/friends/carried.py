@@ -140,5 +140,8 @@ async def run(files: GuestFiles, job: Import) -> None:
         job.error = _unreadable(job.folder, error).message
     except GarageLiteError as error:
         job.error = error.message
+    except BaseException:
+        job.error = coded("friend.import_stopped", "The import stopped before the end.")
+        raise
     finally:
         job.is_running = False

@@ -7,11 +7,12 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
-from garage_lite.services.friends import link, record, recovery
+from garage_lite.services.friends import carried, link, record, recovery
 from garage_lite.services.friends.protocol import LATEST_US
 from tests.services.friends.boxes import (
     ENTROPY,
@@ -183,6 +184,17 @@ async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pa
     assert job.error is None and found == {**files, ROOT_COPY: files[ROOT]}
     with pytest.raises(InvalidArgument, match="already has a backup"):
         await host.friends.start_import("guest", folder)
+
+
+async def test_an_import_that_breaks_off_is_not_shown_as_complete(pair, tmp_path):
+    host, _ = pair
+    folder = folder_with(tmp_path / "disk", {ROOT: root_file(new_keys(), 1000), **PACKS})
+    files = host.friends.named("guest").files
+    job = await carried.prepare(files, folder)
+    task = asyncio.create_task(carried.run(files, job))
+    await asyncio.sleep(0)
+    await cancel_and_wait(task)
+    assert not job.is_running and "stopped" in job.error
 
 
 async def test_an_unusable_folder_is_refused(new_box, tmp_path):
