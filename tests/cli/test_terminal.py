@@ -190,3 +190,37 @@ def test_a_scrub_is_followed_although_its_worker_was_there(node: FakeNode, cli: 
     finished = (0, ["ID  Repair finished"], "")
     assert follow(node, cli, "scrub start", idle, idle, busy, busy, idle) == finished
     assert follow(node, cli, "scrub start", idle, idle, idle, idle) == finished
+
+
+@pytest.mark.usefixtures("fast")
+def test_a_repair_that_left_work_undone_is_not_called_finished(node: FakeNode, cli: Cli) -> None:
+    for line, name in (("scrub start", "Block scrub worker"), ("tables", "Table sync worker")):
+        idle = [worker(1, name, state="idle", undone="something")]
+        assert follow(node, cli, line, *[idle] * 4)[:2] == (1, ["ID  Repair incomplete: something"])
+    paused = worker(1, "version repair worker", state="idle", freeform=["metadata may be missing"])
+    code, (text,), _ = follow(node, cli, "versions", [], [paused])
+    assert code == 1 and "incomplete" in text and "metadata may be missing" in text
+
+
+@pytest.mark.usefixtures("fast")
+def test_neither_a_job_nor_a_wait_ends_the_following(node: FakeNode, cli: Cli) -> None:
+    repair, job = worker(1, "Block repair worker"), worker(2, "Bucket purge", state="done")
+    assert follow(node, cli, "blocks", [], [repair, job], [repair | {"state": "done"}])[0] == 0
+    idle = worker(1, "Block scrub worker", state="idle")
+    indexing = [idle | {"progress": "0.00%"}]
+    assert follow(node, cli, "scrub start", [idle], *[indexing] * 4, [idle])[0] == 0
+
+
+@pytest.mark.parametrize(("verb", "is_removed"), [("run", True), ("verify", False)])
+def test_a_backup_job_without_a_result_is_no_success(
+    node: FakeNode, cli: Cli, verb: str, is_removed: bool
+) -> None:
+    earlier = {"at": "2026-01-01T00:00:00Z", "isSample": False, "error": None}
+    shown = {"destination": "friend:bob", "progress": None, "lastVerification": earlier}
+    started = {"destinations": [shown | {"state": "waiting"}]}
+    node.answers["StartBackup"] = node.answers["VerifyBackup"] = started
+    node.answers["GetBackupStatus"] = {
+        "destinations": [] if is_removed else [shown | {"state": "idle"}]
+    }
+    code, out, err = cli("backup", verb, "friend:bob")
+    assert (code, out) == (1, "") and "canceled" in err

@@ -148,7 +148,7 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
     request = None if address is None else {"destination": address}
     first: Json = await api.call(operation, request, named=False)
     with showing_progress(Host()) as report:
-        return await follow(
+        last: Json = await follow(
             first,
             is_running,
             lambda _: api.call("GetBackupStatus"),
@@ -156,6 +156,20 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
             pause=0.25,
             unreachable="{}. See `garage-lite backup status` when the node is back.",
         )
+    for before in first.get("destinations", ()):
+        if address in (None, before["destination"]):
+            _check_not_canceled(operation, before, _of(last, before["destination"]))
+    return last
+
+
+def _check_not_canceled(operation: str, before: Json, after: Json | None) -> None:
+    """Raise CommandFailed if a destination's job has ended without a result."""
+    address = before["destination"]
+    if after is None:
+        raise CommandFailed(f"It was canceled, because {address} is no longer a destination.")
+    is_awaited = operation == "VerifyBackup" and before["state"] != "idle"
+    if is_awaited and after["lastVerification"] == before["lastVerification"]:
+        raise CommandFailed("The verification was canceled.")
 
 
 async def verify_on_node(context: Context, api: Api) -> None:

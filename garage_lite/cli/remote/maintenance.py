@@ -22,7 +22,19 @@ from garage_lite.units import format_size
 
 POLL_SECONDS: Final = 1.0
 _PERMANENT_WORKERS: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
-"""Repairs that wake a permanent worker. Every other repair starts a temporary worker."""
+"""Repairs that wake a permanent worker."""
+
+_TEMPORARY_WORKERS: Final = {
+    "aliases": "bucket_alias repair worker",
+    "block-rc": "Block refcount repair worker",
+    "block-refs": "block_ref repair worker",
+    "blocks": "Block repair worker",
+    "clear-resync-queue": "Resync queue clearing worker",
+    "mpu": "multipart_upload repair worker",
+    "rebalance": "Block rebalance worker",
+    "versions": "version repair worker",
+}
+"""The worker that each other repair starts. Jobs may appear in the list beside it."""
 _WAKING_POLLS: Final = 2
 """A permanent worker that is still idle after this many polls had nothing to do."""
 
@@ -77,16 +89,33 @@ def _repair_worker(
     what: str, workers: Mapping[int, dict[str, Any]], before: Mapping[int, Any]
 ) -> dict[str, Any] | None:
     """Return the worker that runs the repair on one node, or None if there is none."""
-    permanent = _PERMANENT_WORKERS.get(what)
+    name = _PERMANENT_WORKERS.get(what) or _TEMPORARY_WORKERS[what]
     for number in sorted(workers, reverse=True):
         worker = workers[number]
-        if worker["name"] == permanent or (permanent is None and number not in before):
+        if worker["name"] == name and (what in _PERMANENT_WORKERS or number not in before):
             return worker
     return None
 
 
 def _running(found: RepairByNode) -> list[tuple[str, dict[str, Any]]]:
-    return [(n, w) for n, w in found.items() if w and w["state"] not in ("idle", "done")]
+    return [(n, w) for n, w in found.items() if w and _is_at_work(w)]
+
+
+def _is_at_work(worker: dict[str, Any]) -> bool:
+    if worker["state"] != "idle":
+        return bool(worker["state"] != "done")
+    # A scrub is idle in the middle of a run while the node indexes its packs.
+    is_scrub = worker["name"] == _PERMANENT_WORKERS["scrub"]
+    return is_scrub and worker["progress"] is not None and "undone" not in worker
+
+
+def _undone(worker: dict[str, Any]) -> str | None:
+    """Return why a worker that is idle has not finished its repair."""
+    if worker["name"] in _PERMANENT_WORKERS.values():
+        return worker.get("undone") or ("it was stopped" if worker["queueLength"] else None)
+    if worker["state"] != "idle":
+        return None
+    return "; ".join(["it is paused or was stopped", *worker.get("freeform", ())])
 
 
 def _progress_text(found: RepairByNode) -> str:
@@ -117,7 +146,8 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
             )
             continue
         errors = worker["errors"] - before.get(node, {}).get(worker["id"], {"errors": 0})["errors"]
-        failed += bool(errors)
+        undone = _undone(worker)
+        failed += bool(errors or undone)
         outcome = (
             f"Repair finished with {format_count(errors, 'error')}" if errors else "Repair finished"
         )
@@ -128,6 +158,8 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
             )
         elif worker.get("failed"):
             outcome = f"Repair failed: {worker['lastError']['message']}"
+        elif undone:
+            outcome = f"Repair incomplete: {undone}"
         rows.append((short_id(node), outcome))
     print_table(rows)
     if failed:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.placement import ID_BYTES
@@ -53,6 +53,33 @@ TRANSITIONS: Final[dict[tuple[ScrubPhase, str], ScrubPhase]] = {
     (ScrubPhase.RUNNING, "resume"): ScrubPhase.RUNNING,
 }
 """Commands not listed here are rejected."""
+
+
+class ScrubGaps(NamedTuple):
+    """What the current or last run has not checked. It has its own row, which releases ignore."""
+
+    unreadable: int = 0
+    disk: bool = False
+    metadata: bool = False
+    existence: bool = False
+    canceled: bool = False
+
+    def encode(self) -> bytes:
+        return encode(TAG, list(self))
+
+    @classmethod
+    def decode(cls, data: bytes | None) -> ScrubGaps:
+        return cls() if data is None else cls(*decode(data, TAG))
+
+    def describe(self) -> list[str]:
+        texts = (
+            f"{self.unreadable} blocks or folders could not be read",
+            "a disk that was missing or not responding was left out",
+            "some metadata files could not be verified or repaired",
+            "not every block could be looked up",
+            "the run was canceled",
+        )
+        return [text for text, has_gap in zip(texts, self, strict=True) if has_gap]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +147,10 @@ class ScrubState:
 
     def completed(self, now_us: int, random: bytes) -> ScrubState:
         return replace(self._waiting(now_us, random), completed_us=now_us)
+
+    def ended(self, gaps: ScrubGaps, now_us: int, random: bytes) -> ScrubState:
+        """Return the state after a run, which counts as completed only if it has no gaps."""
+        return self._waiting(now_us, random) if any(gaps) else self.completed(now_us, random)
 
     def _started(self) -> ScrubState:
         return replace(self, phase=ScrubPhase.RUNNING, due_us=0, directory=b"", leaf=0)

@@ -91,16 +91,21 @@ class Scrubber:
         async with self._checking:  # a check that somebody else began ends after its slice
             pass
 
-    async def check_all(self, *, paced: bool) -> None:
-        """Verify and repair the manifest, every SSTable and every parity file."""
+    async def check_all(self, *, paced: bool) -> bool:
+        """Verify and repair the manifest, every SSTable and every parity file.
+
+        Return False if a file was left unchecked, or is still damaged.
+        """
         if self._stopping:
-            return
+            return False
         line = await self._live_files.check_manifest()
         if line:
             await self.report(line)
+        is_sound = True
         for sstable in list(self._live_files.opened.values()):
-            await self._check(sstable, paced=paced)
+            is_sound &= await self._check(sstable, paced=paced)
         self._work.set()  # to retry what could not be written
+        return is_sound and not self._stopping
 
     async def check_named(self, names: Collection[str]) -> None:
         for sstable in list(self._live_files.opened.values()):
@@ -125,21 +130,24 @@ class Scrubber:
         first = max(due, key=lambda each: each.is_suspect, default=None)
         return first if first and (first.is_suspect or self._has_room_for_parity()) else None
 
-    async def _check(self, sstable: SSTableFile, *, paced: bool) -> None:
+    async def _check(self, sstable: SSTableFile, *, paced: bool) -> bool:
+        """Return whether the check ran without an error and left no damage."""
         async with self._checking:
             if self._stopping:
-                return
-            damage = sstable.damage
+                return False
+            damage, is_checked = sstable.damage, True
             try:
                 await self._drive(sstable, paced)
             except (OSError, DamagedRow) as error:
                 _log.warning("%s could not be verified or repaired: %s", sstable.path, error)
+                is_checked = False
             if sstable.damage != damage:
                 _log.error("damaged metadata: %s", sstable.damage)
             if line := sstable.take_repair():
                 await self.report(line)
             if sstable.needs_check:
                 self._failed.add((sstable.number, sstable.is_suspect))
+            return is_checked and not sstable.damage
 
     def _keep_free(self) -> int:
         return self._live_files.stored_bytes // _KEEP_FREE_DIVISOR + 2 * FREE_BYTES_MIN

@@ -592,12 +592,12 @@ class MetadataStore:
             self._stop_writing(f"the metadata can't be written: {error}")
             raise StorageFailed(self._failed) from error
 
-    async def scrub(self, *, paced: bool = True) -> None:
+    async def scrub(self, *, paced: bool = True) -> bool:
         """Verify the store's files as they are on disk, and repair what redundancy allows.
 
-        `status` reports what was repaired and what remains damaged.
+        Return whether all are sound now. `status` reports the repairs and the remaining damage.
         """
-        await self._scrubber.check_all(paced=paced)
+        return await self._scrubber.check_all(paced=paced)
 
     async def verify(self, names: Collection[str]) -> None:
         """Like `scrub`, for the SSTables with these file names that still exist."""

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.pacing import Tranquilizer
-from garage_lite.core.block.resync import Row, lost_rows, resync_rows
+from garage_lite.core.block.resync import ResyncEntry, Row, lost_rows, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.errors import Unavailable
@@ -149,7 +149,7 @@ class BlockRepairWorker:
         now_us = self._store.clock.now_us()
         rows = self._rows
         async for block in self._blocks:
-            entry = self._store.entry(block)
+            entry = self._entry(block)
             if entry is None or entry.errors:
                 rows[block] = resync_rows(
                     block, now_us, 0, entry.unreferenced_since_us if entry else 0
@@ -163,11 +163,20 @@ class BlockRepairWorker:
             if self._done is not None and self._met_all_references:
                 await self._done()
             log.info("repair queued %d blocks to be checked", self.queued)
+            if self._failure is not None:
+                log.error("%s: incomplete: %s", self.name, self._failure)
             return DONE
         await self._store.write([row for pair in rows.values() for row in pair])
         self.queued += len(rows)
         self._rows = {}
         return BUSY
+
+    def _entry(self, block: BlockHash) -> ResyncEntry | None:
+        try:
+            return self._store.entry(block)
+        except Exception as error:
+            self._failure = f"not all blocks were queued: {error}"  # the walk goes on without it
+            raise
 
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
         try:

@@ -11,7 +11,7 @@ would find it. Finally, the scrub checks that every referenced block exists, bec
 files cannot find a file that has vanished.
 
 The scrub waits for a disk that is missing or not responding. After an hour it leaves that disk out,
-if the node has another one.
+if the node has another one. A run that has left anything out does not count as completed.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.scrub import (
     CHECKPOINT_US,
     RANDOM_BYTES,
+    ScrubGaps,
     ScrubPhase,
     ScrubState,
     first_state,
@@ -65,6 +66,7 @@ POLL_SECONDS: Final = 60.0
 DISK_WAIT_US: Final = 3_600_000_000
 SOUGHT_AT_ONCE: Final = 64
 _ROW: Final = "scrub"
+_GAPS_ROW: Final = "scrub gaps"
 
 
 class ScrubWorker:
@@ -94,7 +96,7 @@ class ScrubWorker:
         """Remaining files of the current leaf directory, or the next records, last one first."""
         self._packs: dict[bytes, int] | None = None
         """The sizes of this run's packs. The blocks of newer ones were verified when written."""
-        self._unreadable = 0
+        self._gaps = self._saved_gaps = ScrubGaps.decode(state.get(_GAPS_ROW))
         self._last_probed: BlockHash | None = None
         """The last block whose existence was checked, in the phase after all files are verified."""
         self._checkpoint_us = 0
@@ -126,8 +128,9 @@ class ScrubWorker:
         if command in ("start", "cancel"):
             self._batch = []
             self._last_probed = self._packs = None
-            self._unreadable = 0
             self._is_metadata_due = True
+        if command == "cancel":
+            self._gaps = self._gaps._replace(canceled=True)
         await self._save(state)
         self._wake.set()
 
@@ -146,7 +149,7 @@ class ScrubWorker:
             return IDLE
         if self._is_metadata_due and self._metadata is not None:
             self._is_metadata_due = False
-            await _scrub_metadata(self._metadata)
+            await self._scrub_metadata(self._metadata)
             return BUSY
         if self._last_probed is not None:
             return await self._probe_next_blocks()
@@ -167,8 +170,7 @@ class ScrubWorker:
     def progress(self) -> WorkerProgress:
         state = self.state
         lines = [f"{format_count(state.corruptions, 'corrupted block')} found so far"]
-        if self._unreadable:
-            lines.append(f"{self._unreadable} blocks or folders could not be read in this run")
+        lines += self._gaps.describe()
         progress = None
         if state.phase is not ScrubPhase.WAITING:
             files = self._store.files
@@ -176,8 +178,30 @@ class ScrubWorker:
             ids = [directory.id for directory in files.directories if has_files]
             progress = f"{100 * state.progress(ids, self._packs or files.pack_sizes()):.2f}%"
         return WorkerProgress(
-            tranquility=self._variables[SCRUB_TRANQUILITY], progress=progress, freeform=lines
+            tranquility=self._variables[SCRUB_TRANQUILITY],
+            progress=progress,
+            freeform=lines,
+            failure=self._undone(),
         )
+
+    def _undone(self) -> str | None:
+        if self.state.phase is ScrubPhase.WAITING:
+            return "; ".join(self._gaps.describe()) or None
+        return "the scrub is paused" if self.state.phase is ScrubPhase.PAUSED else None
+
+    def _count_unreadable(self) -> None:
+        self._gaps = self._gaps._replace(unreadable=self._gaps.unreadable + 1)
+
+    async def _scrub_metadata(self, metadata: MetadataStore) -> None:
+        is_verified = False
+        try:
+            is_verified = await metadata.scrub()
+        finally:
+            self._gaps = self._gaps._replace(metadata=not is_verified)
+        try:
+            await metadata.flush()  # The WAL has no parity, and a quiet node keeps rows there.
+        except NodeError as error:
+            log.warning("scrub: the newest metadata could not be given parity: %s", error.message)
 
     async def _next_folder(self) -> StepResult:
         """Advance to the next leaf directory, or to the packs after the last one."""
@@ -192,7 +216,7 @@ class ScrubWorker:
                 found = await self._store.files.single_files.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("scrub: %s", error.message)
-                self._unreadable += 1
+                self._count_unreadable()
                 if self.state is state:
                     self.state = replace(state, directory=directory.id, leaf=error.leaf + 1)
                 await self.count_damage()
@@ -237,7 +261,8 @@ class ScrubWorker:
         if now_us - self._unavailable_us.setdefault(directory, now_us) < DISK_WAIT_US:
             return False
         has_other = any(map(context.is_available, context.io.used_directories))
-        self._unreadable += has_other
+        if has_other:
+            self._gaps = self._gaps._replace(disk=True)
         return has_other
 
     async def _remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
@@ -265,16 +290,20 @@ class ScrubWorker:
                         return StepResult(WorkerState.THROTTLED, rest)
         except DamagedRow as error:  # may be permanent, and must not block later runs
             log.warning("scrub: not all blocks could be checked: %s", error.message)
+            self._gaps = self._gaps._replace(existence=True)
         if self.state is not state:
             return BUSY  # a command changed the state in the meantime
         self._last_probed = self._packs = None
         self._is_metadata_due = True
-        await self._save(state.completed(*self._now_random()))
-        if not self._unreadable:
+        gaps = self._gaps
+        await self._save(state.ended(gaps, *self._now_random()))
+        if any(gaps):
+            log.warning("scrub: the run is incomplete: %s", "; ".join(gaps.describe()))
+        else:
             self._tell_disks(DiskEvent.SCRUB_FINISHED)
         log.info(
             "scrub ended: %d corrupted blocks found so far, %d could not be read",
-            *(state.corruptions, self._unreadable),
+            *(state.corruptions, gaps.unreadable),
         )
         return IDLE
 
@@ -291,6 +320,7 @@ class ScrubWorker:
                     await self._store.queue_if_missing(block)
         except StorageFailed as error:
             log.warning("scrub: %s", error.message)
+            self._gaps = self._gaps._replace(existence=True)
 
     async def _check_next(self) -> None:
         batch = self._batch
@@ -301,7 +331,7 @@ class ScrubWorker:
             batch.clear()  # The position is kept, so they are listed again.
             raise
         except NodeError as error:
-            self._unreadable += 1
+            self._count_unreadable()
             log.warning("scrub: %s", error.message)
             checked = FileCheckResult.GONE
         if checked in (FileCheckResult.GOOD, FileCheckResult.QUARANTINED):
@@ -329,21 +359,17 @@ class ScrubWorker:
     async def _save(self, state: ScrubState) -> None:
         if self.state.phase is ScrubPhase.WAITING and state.phase is ScrubPhase.RUNNING:
             self._tell_disks(DiskEvent.SCRUB_STARTED)
+            self._gaps = ScrubGaps()
         self.state = state
         self._is_saved = True
         self._checkpoint_us = self._store.clock.monotonic_us() + CHECKPOINT_US
-        await self._rows.set(_ROW, state.encode())
+        if (gaps := self._gaps) != self._saved_gaps:  # first, so that no crash hides a gap
+            await self._rows.set(_GAPS_ROW, gaps.encode())
+            self._saved_gaps = gaps
+        await self._rows.set(_ROW, self.state.encode())
 
     def _now_random(self) -> tuple[int, bytes]:
         return self._store.clock.now_us(), self._entropy.token(RANDOM_BYTES)
-
-
-async def _scrub_metadata(metadata: MetadataStore) -> None:
-    await metadata.scrub()
-    try:
-        await metadata.flush()  # The WAL has no parity, and a quiet node keeps rows there for long.
-    except NodeError as error:
-        log.warning("scrub: the newest metadata could not be given parity: %s", error.message)
 
 
 def _format_time(at_us: int) -> str:

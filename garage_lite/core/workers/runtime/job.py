@@ -110,6 +110,7 @@ class Job:
         except (asyncio.CancelledError, _Canceled):
             # Work that is cooperative and was interrupted may not have reached a safe point.
             if not self.is_canceled or (self.is_cooperative and self._is_interrupted):
+                self.failure = "It was interrupted."
                 return await self.checkpoint()
             state = JobState.CANCELED
         except Exception as error:

@@ -68,7 +68,8 @@ class WorkerProgress:
     persistent_errors: int | None = None
     freeform: Sequence[str] = ()
     failure: str | None = None
-    """What the worker has left undone. If it then ends, it is not shown as done."""
+    """What the worker has left undone. If it then ends, it is not shown as done. A permanent
+    worker describes its last run."""
 
 
 _PAUSED: Final = WorkerProgress(freeform=("paused while metadata may be missing",))
@@ -251,9 +252,10 @@ class WorkerRunner:
                     await self._wait_for_work(entry, worker)
                 case WorkerState.BUSY:
                     await asyncio.sleep(0)
-        entry.state = WorkerState.DONE
+        entry.state = WorkerState.IDLE  # It was stopped, which does not make it done.
 
     def _end(self, entry: _Entry) -> None:
+        entry.is_paused = bool
         failure = entry.progress().failure
         entry.state = WorkerState.DONE if failure is None else WorkerState.FAILED
         if failure is not None:

@@ -115,6 +115,8 @@ class AntiEntropyWorker:
         """The shards of the step in progress."""
         self._wanted: set[NodeId] = set()
         """Peers to sync with as soon as possible."""
+        self._unreached: set[NodeId] = set()
+        """Peers that share rows with this node, and that this round has not been able to sync."""
         self._retry_us = 0
         self._round_us = 0
         """Monotonic time at which the next round is due. 0 means immediately."""
@@ -214,7 +216,18 @@ class AntiEntropyWorker:
                 f"recovering {format_count(len(self._recovering.remaining()), 'partition')}: "
                 f"{self._recovering.reason}"
             )
-        return WorkerProgress(queue_length=self.shards_left, freeform=tuple(lines))
+        return WorkerProgress(
+            queue_length=self.shards_left, freeform=tuple(lines), failure=self._undone()
+        )
+
+    def _undone(self) -> str | None:
+        lookup = self._layout.lookup
+        if not lookup.ready or lookup.nodes == (self._node,):
+            return None
+        if not self._recovering.confirmed:
+            return "no rows were compared, because this node is still waiting for its peers"
+        peers = sorted(peer.hex()[:16] for peer in self._unreached.intersection(lookup.nodes))
+        return f"not all rows could be compared with {', '.join(peers)}" if peers else None
 
     # --- steps
 
@@ -242,6 +255,7 @@ class AntiEntropyWorker:
             log.debug("sync with node %s: %s", peer.hex()[:16], error)
             self._queue = deque(one for one in self._queue if one[0] != peer)
             self._wanted.add(peer)
+            self._unreached.add(peer)
             self._retry_us = self._now_us() + int(RETRY_SECONDS * 1_000_000)
         except DamagedRow:
             if self._recovering.reason is not None:
@@ -279,12 +293,14 @@ class AntiEntropyWorker:
             self._next_round()
             self._queue.clear()
             wanted = connected
+            self._unreached = self._sharing(set(lookup.nodes) - connected - {self._node})
         elif not self._queue and now_us >= self._retry_us and (self._wanted or self._is_needed()):
             self._retry_us = now_us + int(RETRY_SECONDS * 1_000_000)
             wanted = connected if self._is_needed() else connected & self._wanted
         else:
             return
         self._wanted -= wanted
+        self._unreached -= wanted
         mine = shards_of(lookup, self._node)
         # Block references come first, so that their blocks are fetched beside the other rows.
         groups = ((TableGroup.CATALOG, TableGroup.DATA), (TableGroup.METADATA,))
@@ -293,6 +309,12 @@ class AntiEntropyWorker:
             shared = [shard for shard in mine if shard in theirs]
             for at in range(0, len(shared), BATCH_SHARDS):
                 self._queue.append((peer, shared[at : at + BATCH_SHARDS]))
+
+    def _sharing(self, peers: set[NodeId]) -> set[NodeId]:
+        """Return those of the peers that store a shard that this node stores too."""
+        lookup = self._layout.lookup
+        mine = set(shards_of(lookup, self._node)) if peers else set()
+        return {peer for peer in peers if not mine.isdisjoint(shards_of(lookup, peer))}
 
     def _next_round(self) -> None:
         share = int.from_bytes(self._entropy.token(2), "big") / 0xFFFF
@@ -330,6 +352,7 @@ class AntiEntropyWorker:
             shards = [shard for shard, _ in joins]
         if found.unknown:
             self._wanted.add(peer)
+            self._unreached.add(peer)
 
     def _is_left_to_peer(self, shard: Shard, found: Comparison) -> bool:
         """Return whether the peer is recovering a shard, and nothing here waits for its exchange.

@@ -55,6 +55,7 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
         "persistentErrors": status.progress.persistent_errors,
         "freeform": list(status.progress.freeform),
         **({"failed": True} if has_failed else {}),
+        **({"undone": status.progress.failure} if status.progress.failure else {}),
     }
 
 

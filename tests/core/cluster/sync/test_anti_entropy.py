@@ -12,7 +12,7 @@ from garage_lite.core.cluster.sync.exchange import CALL_SECONDS
 from garage_lite.core.cluster.sync.service import DIGESTS, HASHES, ROWS
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from tests.core.cluster.sync.sample_rows import deletion, reference, version
-from tests.core.cluster.syncing import Syncing
+from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
 
@@ -136,5 +136,17 @@ def test_a_node_that_comes_back_is_synced_at_once() -> None:
             await w.rounds(seconds=5)
             w.heal()
             await w.until(lambda: not w.differing(), seconds=30)
+
+    run(main())
+
+
+def test_a_round_names_the_peer_that_it_could_not_reach() -> None:
+    async def main() -> None:
+        async with Syncing(3) as w:
+            await w.stop(2)
+            await w.rounds(0)
+            assert w.workers[0].progress().failure.endswith(f"with {node_id(2).hex()[:16]}")
+            await w.start(2)
+            await w.until(lambda: w.workers[0].progress().failure is None, 0)
 
     run(main())

@@ -49,7 +49,7 @@ async def assert_repaired(store: MetadataStore, files: SimFiles, path: str, good
     status = store.status()
     assert not status.damage and status.repairs == 1 and path in status.repaired[0]
     assert content(files, path) == good
-    await store.scrub()
+    assert await store.scrub()
     assert store.status().repairs == 1
     await store.close()
     assert look(copied(files))[1].sound
@@ -105,7 +105,7 @@ def test_adjacent_pages_are_repaired_and_two_of_one_stripe_are_reported() -> Non
             DAMAGE["zeros"](files, path, page * PAGE_BYTES)
         (parity,) = named(files, "parity-")
         before = content(files, path), content(files, parity)
-        await store.scrub()
+        assert not await store.scrub()
         assert store.status().damage and not store.status().repairs
         with pytest.raises(DamagedRow):
             everything(store)

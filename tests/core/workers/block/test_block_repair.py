@@ -98,3 +98,20 @@ def test_a_repair_whose_walk_broke_off_has_failed() -> None:
         assert "not all blocks were found" in (worker.progress().failure or "")
 
     run(scenario())
+
+
+def test_a_block_whose_entry_can_not_be_read_makes_the_repair_incomplete(monkeypatch) -> None:
+    def unreadable(*_: object) -> None:
+        raise StorageFailed("bad sector")
+
+    async def scenario() -> None:
+        node = await Node.open()
+        await node.put(b"kept", 1)
+        worker = BlockRepairWorker(node.store)
+        with monkeypatch.context() as patch, pytest.raises(StorageFailed):
+            patch.setattr(type(node.store), "entry", unreadable)
+            await worker.work()
+        await finish(worker)
+        assert "bad sector" in worker.progress().failure
+
+    run(scenario())

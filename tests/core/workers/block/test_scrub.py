@@ -463,7 +463,68 @@ def test_a_run_waits_an_hour_for_a_hung_disk_and_then_leaves_it_out(returns) -> 
         await steps(scrub)
         assert scrub.state.phase is ScrubPhase.WAITING and not scrub.state.corruptions
         assert len(read) == FILES if returns else 0 < len(read) == len(good) < FILES
-        assert ("could not be read" in " ".join(scrub.progress().freeform)) != returns
+        assert ("was left out" in (scrub.progress().failure or "")) != returns
+        assert bool(scrub.state.completed_us) == returns
         assert node.entries() == 0
+
+    run(scenario())
+
+
+def test_a_run_with_a_bad_sector_is_not_completed_even_after_a_restart() -> None:
+    async def scenario() -> None:
+        node = await filled()
+        scrub = scrub_of(node)
+        await scrub.command("start")
+        node.disk.fail_if(lambda call, path: errno.EIO * (call == "read" and "/data/" in path))
+        while not scrub.state.corruptions:
+            await scrub.work()
+        node.disk.fail_if(None)
+        await scrub.command("pause")
+        assert scrub.progress().failure == "the scrub is paused"
+        scrub = scrub_of(node)
+        await scrub.command("resume")
+        await steps(scrub)
+        assert node.variables.get("scrub-last-completed") == "never"
+        assert scrub_of(node).progress().failure == "1 blocks or folders could not be read"
+
+        await asyncio.sleep(36 * 86_400)
+        await steps(scrub)
+        assert scrub.state.completed_us and scrub_of(node).progress().failure is None
+        assert node.store.files.directories[0].disk.state is DiskState.WORKING
+
+        await scrub.command("start")
+        await scrub.command("cancel")
+        assert scrub.progress().failure == "the run was canceled"
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("fault", ["metadata is damaged", "metadata hangs", "a lookup fails"])
+def test_a_run_that_leaves_out_a_check_is_not_completed(fault) -> None:
+    class Metadata:
+        async def scrub(self) -> bool:
+            if fault == "metadata hangs":
+                raise DiskUnavailable("not responding")
+            return fault != "metadata is damaged"
+
+        async def flush(self) -> None:
+            return
+
+    def has(_: BlockHash) -> bool:
+        raise StorageFailed("no lookup")
+
+    async def scenario() -> None:
+        node = await Node.open()
+        await node.refer(named(b"absent"), 1)
+        scrub = ScrubWorker(node.store, node.state, node.variables, node.entropy, True, Metadata())
+        await scrub.command("start")
+        if fault == "metadata hangs":
+            with pytest.raises(DiskUnavailable):
+                await scrub.work()
+        elif fault == "a lookup fails":
+            node.store.files.has = has
+        await steps(scrub)
+        assert scrub.state.phase is ScrubPhase.WAITING and not scrub.state.completed_us
+        assert ("looked up" if "lookup" in fault else "metadata") in scrub.progress().failure
 
     run(scenario())

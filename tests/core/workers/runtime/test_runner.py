@@ -147,7 +147,7 @@ def test_a_stop_lets_steps_end_and_waits_for_nothing_else() -> None:
         await runner.stop(8)
         assert ended == ["step"]
         assert loop.time() - start < 2.1
-        assert {status.state for status in runner.status()} == {WorkerState.DONE}
+        assert {status.state for status in runner.status()} == {WorkerState.IDLE}, "none is done"
 
     run(scenario())
 

@@ -32,8 +32,10 @@ export function Addresses() {
 
 async function readScrub() {
   const [variables, workers] = await Promise.all([onNode("self", "GetWorkerVariable", {}), onNode("self", "ListWorkers", {})]);
+  const worker = workers.find(({ name }) => name === SCRUB_WORKER);
   return {
-    progress: workers.find(({ name }) => name === SCRUB_WORKER)?.progress,
+    progress: worker?.progress,
+    isIncomplete: Boolean(worker?.undone && !worker.progress),
     completed: Date.parse(variables["scrub-last-completed"]),
     damaged: Number(variables["scrub-corruptions_detected"]),
   };
@@ -50,10 +52,11 @@ export function Maintenance() {
     await launch("blocks");
   }, t("machine.repair_done"));
   return html`<section class="card stack"><div><h2>${t("machine.maintenance")}</h2><p class="hint">${t("machine.maintenance_hint")}</p></div>
-    <${QueryResult} result=${result}>${({ progress, completed, damaged }) => html`
+    <${QueryResult} result=${result}>${({ progress, isIncomplete, completed, damaged }) => html`
       <dl class="facts"><dt>${t("machine.scrub_last")}</dt><dd>${completed ? dateTime(completed) : t("machine.scrub_never")}</dd>
         ${progress && html`<dt>${t("machine.scrub_current")}</dt><dd>${t("machine.scrub_percent", { percent: number(Math.floor(parseFloat(progress))) })}</dd>`}
         <dt>${t("machine.scrub_damaged")}</dt><dd>${number(damaged)}</dd></dl>
+      ${isIncomplete && html`<p class="notice warn">${t("machine.scrub_incomplete")}</p>`}
       <div class="row"><${AsyncButton} class="button" run=${scrub(progress ? "cancel" : "start")}>${t(progress ? "machine.scrub_cancel" : "machine.scrub_start")}<//>
         <${AsyncButton} class="button" run=${repair}>${t("machine.repair")}<//>
         ${isAppliance && html`<a class="button" href="/maintenance/repair">${t("job.repair")}</a>`}</div>`}<//></section>`;
