@@ -109,7 +109,7 @@ class RebalanceWorker:
     def _counts(self) -> str:
         run = self.run
         emptied = f", read_only directories emptied: {run.emptied}" if run.emptied else ""
-        return f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved{emptied}"
+        return f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved" + emptied
 
     async def wait(self) -> None:
         return
