@@ -323,7 +323,8 @@ class DiskJobRunner:
         while True:
             answer = await self._node.call_node("GetDiskJobs", {})
             if answer is None:
-                self._check_canceled(job)
+                if not job.is_emptying:  # Otherwise the node must cancel its own job first.
+                    self._check_canceled(job)
             elif not job.plan.data or await self._follow_node(job, answer["jobs"]):
                 return
             await self._pause()

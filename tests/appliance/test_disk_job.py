@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 
 import pytest
@@ -178,8 +179,11 @@ async def test_a_job_that_is_canceled_later_leaves_both_disks_in_use(box) -> Non
     await box.run(lambda: box.jobs.job.is_emptying)
     with pytest.raises(GarageLiteError, match="is running"):
         await box.jobs.request(box.jobs.job.plan)
+    box.is_up = False
     await box.jobs.cancel()
+    asyncio.get_running_loop().call_later(0.01, setattr, box, "is_up", True)
     assert (await box.run()).state == "canceled" and not box.released
+    assert set(box.reports.values()) == {"canceled"}
     assert box.paths() == (f"{box.new}/meta", [f"{box.old}/data", f"{box.new}/data"])
     box.outcome = "finished"
     await box.jobs.request(await box.jobs.plan(str(box.old), str(box.new)))

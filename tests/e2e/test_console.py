@@ -61,7 +61,7 @@ ROUTES = [
     "overview", "buckets", "buckets/{bucket}/files", "buckets/{bucket}/access",
     "buckets/{bucket}/website", "buckets/{bucket}/settings", "keys", "keys/{key}", "nodes",
     "settings", "buckets/transfer",
-    *(f"settings/{name}" for name in ("network", "alerts", "security", "system")),
+    *(f"settings/{name}" for name in ("disks", "network", "alerts", "security", "system")),
     *(f"buckets/{{bucket}}/settings?page={name}"
       for name in ("protection", "recovery", "applications")),
 ]  # fmt: skip

@@ -118,20 +118,26 @@ def cancel(source: str, disk: str) -> bool:
     return True
 
 
-async def _with_progress(context: Context, source: str) -> DiskJob:
-    """Return the job with the node's latest report, which the appliance saves only at the end."""
-    if (job := _load(source)) is None:
-        raise CommandFailed("The appliance no longer knows the job.")
+async def _reports(context: Context) -> list[disk_jobs.DiskJob] | None:
+    """Return the node's own jobs, or None while it does not run."""
 
     async def ask(_: Context, api: Api) -> Any:
         return (await api.on_node("GetDiskJobs"))["jobs"]
 
+    try:  # garage.toml may have changed since `context` has read it.
+        return list(await with_node(ask, Context(context.values, context.environ)))
+    except (GarageLiteError, CommandFailed):
+        return None
+
+
+async def _with_progress(context: Context, source: str) -> DiskJob:
+    """Return the job with the node's latest report, which the appliance saves only at the end."""
+    if (job := _load(source)) is None:
+        raise CommandFailed("The appliance no longer knows the job.")
     if job.is_running and job.step is DiskStep.EMPTY:
-        job.report = None
-        # The node may be starting, and with another garage.toml than `context` has read.
-        with suppress(GarageLiteError, CommandFailed):
-            reports = await with_node(ask, Context(context.values, context.environ))
-            job.report = next((r for r in reversed(reports) if r["path"] == job.plan.data), {})
+        reports = await _reports(context)
+        own = (each for each in reversed(reports or []) if each["path"] == job.plan.data)
+        job.report = None if reports is None else next(own, {})
     return job
 
 
@@ -151,7 +157,7 @@ def follow_job(context: Context, source: str, job: DiskJob) -> int:
 
 
 def print_status(context: Context, source: str) -> bool:
-    """Return False if the appliance has no job to report, or the node has a newer one."""
+    """Return False if the appliance has no job to report."""
     if (job := _load(source)) is None or job.is_seen:
         return False
     if job.is_running:
@@ -159,6 +165,9 @@ def print_status(context: Context, source: str) -> bool:
         print(printable(f"Giving up {job.plan.disk}: {_progress(job)}"))
     else:
         _print_outcome(job)
+    for report in asyncio.run(_reports(context)) or ():
+        if report["ended"] is None and not (job.is_running and report["path"] == job.plan.data):
+            disk_jobs.print_job(report)
     return True
 
 
