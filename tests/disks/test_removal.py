@@ -65,7 +65,7 @@ def test_versions_and_encrypted_objects_survive_the_removal(machine):
         reply = client.call("PUT", BUCKET, "gone", "", os.urandom(3_000_000))
         client.call("DELETE", BUCKET, "gone", f"versionId={reply.headers['x-amz-version-id']}")
     refused = command("-c", machine.config, "disk", "remove", old)
-    assert refused.returncode == 1 and "only data directory" in refused.stderr
+    assert refused.returncode == 1 and "no other disk" in refused.stderr
     restart_with(machine, "data", "new")
     before = file_contents(old / "packs")
     for _ in range(2):
