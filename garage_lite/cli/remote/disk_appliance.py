@@ -118,7 +118,7 @@ def cancel(source: str, disk: str) -> bool:
     return True
 
 
-async def _reports(context: Context) -> list[disk_jobs.DiskJob] | None:
+async def node_reports(context: Context) -> list[disk_jobs.DiskJob] | None:
     """Return the node's own jobs, or None while it does not run."""
 
     async def ask(_: Context, api: Api) -> Any:
@@ -135,7 +135,7 @@ async def _with_progress(context: Context, source: str) -> DiskJob:
     if (job := _load(source)) is None:
         raise CommandFailed("The appliance no longer knows the job.")
     if job.is_running and job.step is DiskStep.EMPTY:
-        reports = await _reports(context)
+        reports = await node_reports(context)
         own = (each for each in reversed(reports or []) if each["path"] == job.plan.data)
         job.report = None if reports is None else next(own, {})
     return job
@@ -165,7 +165,7 @@ def print_status(context: Context, source: str) -> bool:
         print(printable(f"Giving up {job.plan.disk}: {_progress(job)}"))
     else:
         _print_outcome(job)
-    for report in asyncio.run(_reports(context)) or ():
+    for report in asyncio.run(node_reports(context)) or ():
         if report["ended"] is None and not (job.is_running and report["path"] == job.plan.data):
             disk_jobs.print_job(report)
     return True

@@ -27,7 +27,7 @@ from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.lock import is_locked
 from garage_lite.core.disk.moved_metadata import MOVED_NAME
 from garage_lite.core.errors import ConfigError, GarageLiteError
-from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.host import Host, is_within
 from garage_lite.web.console.state.disk_job import DiskPlan
 
 
@@ -113,6 +113,8 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
     old = _path_of(context, old)
     if (job := disk_appliance.running_job(source, old)) is not None and not values["gone"]:
         return disk_appliance.follow_job(context, source, job)
+    if job is None and (code := _repeat_outcome(context, text, old)) is not None:
+        return code
     with explaining():
         plan = disk_plan.plan_disk(
             host, text, source, old, new, keep_metadata=values["keep_metadata"]
@@ -130,6 +132,20 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
         if changes := disk_plan.changes_to_begin(host, text, plan):
             return _prepare(context, host, source, plan, changes)
     return int(asyncio.run(with_node(partial(_empty, source, plan), context)))
+
+
+def _repeat_outcome(context: Context, text: str, old: str) -> int | None:
+    """If an earlier run has taken the disk out of garage.toml, print its outcome, and return
+    the exit code."""
+    metadata, listed = disk_plan.directories(text)
+    if any(is_within(path, old) for path in (metadata, *(each.path for each in listed))):
+        return None
+    reports = asyncio.run(disk_appliance.node_reports(context))
+    for report in reversed(reports or []):
+        if report["state"] == "finished" and is_within(report["path"], old):
+            disk_jobs.print_job(report)
+            return int(bool(report["lostFileCount"]))
+    return None
 
 
 def _prepare(
