@@ -33,6 +33,7 @@ account list/info/create/allow/deny/policy/reset/disable/enable/delete
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge
+disk list/acknowledge/replace/remove/status/cancel
 loss list/accept
 meta snapshot/compact
 notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status

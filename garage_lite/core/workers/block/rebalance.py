@@ -95,7 +95,8 @@ class RebalanceWorker:
             raise
         if step is None:
             level, but = (logging.ERROR, ", but ") if run.failures else (logging.INFO, "")
-            log.log(level, "rebalance finished: %s%s%s", self._counts, but, "; ".join(run.failures))
+            counts, failures = ", ".join(self._counts), "; ".join(run.failures)
+            log.log(level, "rebalance finished: %s%s%s", counts, but, failures)
             return DONE
         if step.obstacle is not None:
             raise Unavailable(step.obstacle)
@@ -106,10 +107,10 @@ class RebalanceWorker:
         return StepResult(WorkerState.THROTTLED, rest_us)
 
     @property
-    def _counts(self) -> str:
+    def _counts(self) -> list[str]:
         run = self.run
-        emptied = f", read_only directories emptied: {run.emptied}" if run.emptied else ""
-        return f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved" + emptied
+        lines = [f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved"]
+        return lines + [f"read_only directories emptied: {run.emptied}"] * bool(run.emptied)
 
     async def wait(self) -> None:
         return
@@ -117,7 +118,7 @@ class RebalanceWorker:
     def progress(self) -> WorkerProgress:
         return WorkerProgress(
             tranquility=self._variables[SCRUB_TRANQUILITY],
-            freeform=[self._counts],
+            freeform=self._counts,
             failure="; ".join(self.run.failures) or None,
         )
 

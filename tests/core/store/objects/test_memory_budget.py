@@ -180,9 +180,9 @@ async def test_a_stalled_reader_loses_its_block_and_reads_it_again(tmp_path: Pat
         assert len(first) == PIECE_BYTES and w.budget.free < block
         read, get = [], w.files.get
 
-        async def counted(name: BlockHash) -> bytes:
+        async def counted(name: BlockHash, **options: bool) -> bytes:
             read.append(name)
-            return await get(name)
+            return await get(name, **options)
 
         w.files.get = counted  # type: ignore[method-assign,assignment]
         async with asyncio.timeout(20):

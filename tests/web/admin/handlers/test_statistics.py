@@ -32,7 +32,11 @@ def told(monkeypatch: pytest.MonkeyPatch) -> dict[NodeId, dict[str, Any]]:
         }
         for number, one in enumerate(NODES)
     }
-    monkeypatch.setattr(statistics, "nodes_json", lambda context: found)
+
+    async def nodes_json(context):
+        return found
+
+    monkeypatch.setattr(statistics, "nodes_json", nodes_json)
     return found
 
 

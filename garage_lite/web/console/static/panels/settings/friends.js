@@ -8,7 +8,8 @@ import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { bytes, dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Check, VERBATIM } from "../transfer/server.js";
-import { diskTitle, IntervalField, volumeFacts } from "./backup/add.js";
+import { IntervalField, volumeFacts } from "./backup/add.js";
+import { diskTitle } from "./backup/unused-disk.js";
 import { RecoverySheet } from "./backup/sheet.js";
 import { fetchStatus, titleOf } from "./backup/summary.js";
 

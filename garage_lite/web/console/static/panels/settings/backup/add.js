@@ -5,13 +5,13 @@ import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { bytes, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { Check, TokenField, VERBATIM } from "../../transfer/server.js";
+import { diskTitle } from "./unused-disk.js";
 
 const DAY = 86400;
 const INTERVALS = [3600, 6 * 3600, DAY, 7 * DAY];
 const FOLDER = "folder";
 const SERVER = "server";
 
-export const diskTitle = ({ model, kind, name }) => `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
 export const volumeFacts = ({ size, fileSystem, label }) => [bytes(size), fileSystem, sanitizeName(label)].filter(Boolean).join(" · ");
 
 export const IntervalField = ({ seconds: current = DAY }) => html`

@@ -2,11 +2,13 @@
 import { request, useQuery } from "../../../api.js";
 import { Notice } from "../../../parts/status.js";
 import { to } from "../../../router.js";
-import { bytes, t } from "../../../texts.js";
+import { bytes, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
-import { diskTitle } from "./add.js";
 
 const REFRESH_SECONDS = 15;
+
+export const diskTitle = ({ model, kind, name }) =>
+  `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
 
 export function UnusedDisk() {
   const disk = useQuery(() => request("/api/backup/suggestion"), [], REFRESH_SECONDS).data?.disk;
