@@ -354,6 +354,10 @@ class StorageFailed(NodeError):
     """A disk operation failed."""
 
 
+class DiskIoFailed(StorageFailed):
+    """A disk has reported an error, which may pass."""
+
+
 class DamagedRow(StorageFailed):
     """This row can't be read because a metadata block is damaged."""
 

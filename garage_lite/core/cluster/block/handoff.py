@@ -40,7 +40,13 @@ SURVEY_SECONDS: Final = 5.0
 WINDOWS_BYTES_MAX: Final = 2 * WINDOW_BYTES
 """The share of an owner's stream buffer space that handoffs may use. The rest is for client
 blocks."""
-_CANNOT_STORE: Final = ("DiskFull", "DiskUnavailable", "DiskNotResponding", "StorageFailed")
+_CANNOT_STORE: Final = (
+    "DiskFull",
+    "DiskIoFailed",
+    "DiskUnavailable",
+    "DiskNotResponding",
+    "StorageFailed",
+)
 _KNOWN: Final = frozenset(BlockStatus)
 
 

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
-from garage_lite.core.errors import DiskFull, DiskSlow, DiskUnavailable, NodeError, StorageFailed
+from garage_lite.core.errors import DiskFull, DiskIoFailed, DiskSlow, DiskUnavailable, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import Cause, DiskEvent
 from garage_lite.core.metrics import Histogram
@@ -54,7 +54,7 @@ def storage_error(error: OSError, what: str) -> NodeError:
         return DiskFull(f"disk full: {what}")
     if isinstance(error, PermissionError) and error.filename:
         what = f"{what}: {error.filename}"
-    return StorageFailed(f"{what}: {error.strerror or error}")
+    return DiskIoFailed(f"{what}: {error.strerror or error}")
 
 
 def not_responding(disk: Disk) -> DiskUnavailable:

@@ -131,6 +131,10 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
 """A class that is not listed gets the code of its nearest listed ancestor."""
 
 INTERNAL_MESSAGE: Final = "We encountered an internal error. Please try again."
+DISK_ERROR_MESSAGE: Final = (
+    "A disk has reported an error. Please try again."
+    " The administrator can run `garage-lite troubles` for details."
+)
 DATA_LOST_MESSAGE: Final = (
     "Part of this object's data is missing or damaged, and no other copy was found."
     " The administrator can run `garage-lite troubles` for details."
@@ -160,6 +164,8 @@ def as_s3_error(error: BaseException) -> S3Error:
         return error
     if isinstance(error, core.BlockMissing | core.BlockCorrupt):
         return S3Error("InternalError", DATA_LOST_MESSAGE)
+    if isinstance(error, core.DiskIoFailed):
+        return S3Error("ServiceUnavailable", DISK_ERROR_MESSAGE)
     if isinstance(error, core.GarageLiteError):
         for kind in type(error).__mro__:
             code = CODES.get(kind)
