@@ -256,8 +256,7 @@ class BlockDirectory:
             if self.takes_packs:  # Until then, older releases refuse the metadata's format.
                 self._raise_format(files)
         except OSError as error:
-            if error.errno != errno.EROFS:
-                self.disk.note(DiskEvent.WRITE_REFUSED, error.strerror or str(error))
+            self.disk.note_failed_write(error)
             self.disk.note_error(error, is_write=True)
 
     def has_room(self, size: int) -> bool:
