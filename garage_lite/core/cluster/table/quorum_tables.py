@@ -46,6 +46,8 @@ from garage_lite.core.errors import (
     GarageLiteError,
     InvalidArgument,
     QuorumNotReached,
+    StorageFailed,
+    Unavailable,
 )
 from garage_lite.core.health.disks import SLOW_SECONDS
 from garage_lite.core.hlc import too_far_ahead
@@ -194,10 +196,10 @@ class QuorumTables:
     async def _write_bound(
         self, write: Callable[[], Coroutine[Any, Any, None]], bound: Change
     ) -> None:
-        """A coordinator whose own disk hangs serves through its peers. A later write then stores
-        the bound of its timestamps, and Paxos ballots wait for that."""
+        """A coordinator whose own disk hangs or has failed serves through its peers. A later
+        write then stores the bound of its timestamps, and Paxos ballots wait for that."""
         assert isinstance(bound, Update)
-        with suppress(TimeoutError, DiskNotResponding):
+        with suppress(TimeoutError, Unavailable, StorageFailed):
             async with asyncio.timeout(SLOW_SECONDS):
                 await retries_slow_reads(write)()
             self._tables.timestamps.bound_written(bound)

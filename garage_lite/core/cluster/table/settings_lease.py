@@ -39,7 +39,6 @@ from garage_lite.core.cluster.table.quorum_io import (
 from garage_lite.core.cluster.table.service import ReadOp, RowService, WriteFlags
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
-    DiskNotResponding,
     GarageLiteError,
     InvalidArgument,
     NodeStopping,
@@ -47,6 +46,7 @@ from garage_lite.core.errors import (
     RunsTwice,
     StaleLayout,
     StorageFailed,
+    Unavailable,
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
@@ -302,8 +302,8 @@ class SettingsLease:
     async def _apply_rows(self, rows: Sequence[Update]) -> None:
         try:
             await self._store_rows(rows)
-        except DiskNotResponding:
-            # The report of a hung disk is itself a change, and must not end the lease. No request
+        except (Unavailable, StorageFailed):
+            # The report of a bad disk is itself a change, and must not end the lease. No request
             # depends on the event logs, and anti-entropy brings them later.
             await self._store_rows([row for row in rows if not row.key.startswith(EVENT_LOGS)])
 
