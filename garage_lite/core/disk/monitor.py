@@ -20,17 +20,20 @@ from blake3 import blake3
 
 from garage_lite.core import optional
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.disk.unsaved_errors import read_errors, write_errors
 from garage_lite.core.errors import DiskNotResponding, DiskUnavailable, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import (
     SLOW_SECONDS,
     STALL_SECONDS,
+    TAKES_WRITES,
     Cause,
     DiskEvent,
     DiskHealth,
     DiskRole,
     DiskState,
     DiskStatus,
+    Evidence,
     advance,
     merged,
 )
@@ -384,6 +387,8 @@ class Disks:
         self._disks: list[Disk] = []
         self._state: SmallState | None = None
         self._stored: dict[str, list[Any]] = {}
+        self._unsaved_errors: dict[str, Evidence] = {}
+        """What the file of `unsaved_errors.py` holds."""
         self._changed = asyncio.Event()
         self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
 
@@ -418,8 +423,17 @@ class Disks:
             self._stored = {} if stored is None else dict(decode(stored, _TAG))
         except StorageFailed as error:
             log.warning("The states of the disks are forgotten: %s", error.message)
+        if (own := self._metadata_disk()) is not None:
+            self._unsaved_errors = read_errors(self.files, own.path)
+        for id, evidence in self._unsaved_errors.items():
+            health = DiskHealth.unpack(self._stored[id]) if id in self._stored else DiskHealth()
+            self._stored[id] = advance(health, DiskEvent.READ_FAILED, *evidence).pack()
+            self._changed.set()
         for disk in self._disks:
             self._restore(disk)
+
+    def _metadata_disk(self) -> Disk | None:
+        return next((disk for disk in self._disks if disk.role is DiskRole.METADATA), None)
 
     def _restore(self, disk: Disk) -> None:
         if disk.id in self._stored:
@@ -499,8 +513,28 @@ class Disks:
         except (NodeError, TimeoutError) as error:
             # The health checks report why the metadata can't be written.
             log.debug("The states of the disks are stored later: %r", error)
+            causes = {disk.id: disk.health.causes for disk in self._disks}
+            await self._keep_errors(
+                {
+                    id: each[Cause.IO_ERRORS]
+                    for id, each in causes.items()
+                    if Cause.IO_ERRORS in each
+                }
+            )
             return False
-        return True
+        return await self._keep_errors({})
+
+    async def _keep_errors(self, errors: dict[str, Evidence]) -> bool:
+        """Return whether the file of `unsaved_errors.py` now holds exactly these errors."""
+        own = self._metadata_disk()
+        if errors != self._unsaved_errors and own is not None and own.state in TAKES_WRITES:
+            try:
+                async with asyncio.timeout(SLOW_SECONDS):
+                    await own.run(write_errors, self.files, own.path, errors)
+                self._unsaved_errors = errors
+            except (OSError, NodeError) as error:
+                log.debug("The errors of the disks are stored later: %r", error)
+        return errors == self._unsaved_errors
 
     async def close(self) -> None:
         await self._try_to_save()
