@@ -218,6 +218,14 @@ class HealthCondition:
         return bool(self.detail.get(REFUSES_WRITES, is_full or self.kind in FAILS_WRITES))
 
     @property
+    def is_metadata_fault(self) -> bool:
+        """Whether the metadata, or the disk that holds it, is out of order."""
+        is_disk_fault = self.kind in (ConditionKind.DISK_FAILED, ConditionKind.DISK_READ_ONLY)
+        return self.kind is ConditionKind.METADATA_FAILED or (
+            is_disk_fault and self.detail.get("role") == DiskRole.METADATA.value
+        )
+
+    @property
     def _is_unavailable_disk(self) -> bool:
         return self.detail.get("state") in {state.value for state in UNAVAILABLE}
 

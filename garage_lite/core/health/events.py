@@ -25,12 +25,15 @@ from garage_lite.core.health.conditions import (
     HealthCondition,
     Observations,
 )
-from garage_lite.core.health.disks import DiskState
+from garage_lite.core.health.disks import Cause, DiskRole, DiskState
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
 REPEAT_INTERVAL_MS: Final = 24 * 3_600_000
 """A recurring momentary condition is reported at most once a day."""
+BURST_MS: Final = 120_000
+"""Time after a disk's first I/O error in which its unreadable blocks are tried again before an
+alert calls them missing."""
 OBJECTS_MAX: Final = 3
 _NAME_CHARACTERS_MAX: Final = 120
 """An event names few objects, because the whole log is one row."""
@@ -108,6 +111,48 @@ def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
     ]
 
 
+def to_announce(new: Sequence[HealthEvent], earlier: Sequence[HealthEvent]) -> list[HealthEvent]:
+    """Return the new events that cause an alert. One fault of a disk causes one alert.
+
+    A failure of the metadata and one of its disk are one outage, which is announced when the first
+    begins and when the last ends.
+    """
+    before = [event.about for event in still_open(earlier).values()]
+    after = [event.about for event in still_open([*earlier, *new]).values()]
+    silent = {
+        Transition.BEGUN: {each.node for each in before if each.is_metadata_fault},
+        Transition.ENDED: {each.node for each in after if each.is_metadata_fault},
+    }
+    found = []
+    # The condition of the disk comes first, because it names the disk.
+    for event in sorted(without_repeats(new), key=_is_about_metadata):
+        about = event.about
+        if about.is_metadata_fault:
+            if about.node in silent[event.turn]:
+                continue
+            silent[event.turn].add(about.node)
+        known = (each for each in (*before, *after) if each.node == about.node)
+        if event.turn is Transition.ENDED or not any(_implies(each, about) for each in known):
+            found.append(event)
+    return found
+
+
+def _is_about_metadata(event: HealthEvent) -> bool:
+    return event.about.kind is ConditionKind.METADATA_FAILED
+
+
+def _implies(told: HealthCondition, other: HealthCondition) -> bool:
+    """Return whether the alert about one condition has the news of another of the same node."""
+    if other.kind is ConditionKind.BLOCKS_DAMAGED:
+        return told.kind is ConditionKind.DISK_FAILING
+    if other.kind is not ConditionKind.DISK_FAILING or other.detail.get("smart"):
+        return False
+    is_metadata_disk = other.detail.get("role") == DiskRole.METADATA.value
+    if told.kind is ConditionKind.BACKUP_FAILED:
+        return told.detail.get("path") == other.detail.get("path")
+    return told.kind is ConditionKind.METADATA_FAILED and is_metadata_disk
+
+
 def _disk_and_time(event: HealthEvent) -> tuple[str, Any, int] | None:
     about = event.about
     return (about.node, about.detail.get("path"), event.at_ms) if about.kind in DISK_KINDS else None
@@ -136,7 +181,9 @@ def new_events(
             if _adds_news(condition, begun.about):
                 at_ms = max(now_ms, begun.at_ms + 1)
                 found.append(HealthEvent(at_ms, Transition.BEGUN, _for_log(condition)))
-        elif condition.kind not in seen.reported_by_peers:
+        elif condition.kind not in seen.reported_by_peers and not _may_pass(
+            condition, seen, now_ms
+        ):
             about = _for_log(seen.with_start(condition, now_ms))
             found.append(HealthEvent(now_ms, Transition.BEGUN, about))
     for key, event in opened.items():
@@ -146,6 +193,14 @@ def new_events(
             about = _as_ended(event.about, seen)
             found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, about))
     return found
+
+
+def _may_pass(condition: HealthCondition, seen: Observations, now_ms: int) -> bool:
+    """Return whether blocks may be missing only because of a burst of errors that just began."""
+    errors = (disk.health.causes.get(Cause.IO_ERRORS) for disk in seen.disks)
+    return condition.kind is ConditionKind.BLOCKS_MISSING and any(
+        0 <= now_ms - each.since_ms < BURST_MS for each in errors if each is not None
+    )
 
 
 def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:

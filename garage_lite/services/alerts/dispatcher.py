@@ -17,7 +17,6 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.health.conditions import ConditionKind
-from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
 from garage_lite.core.ports import Clock, Files
 from garage_lite.services.alerts.destinations import CHANNELS, Destinations
@@ -100,7 +99,7 @@ class Dispatcher:
             log.warning("%s", message_of(event, "en", "").text.splitlines()[0])
         with self._lock:
             self._unrecorded = trim_log([*self._unrecorded, *record])
-            faults = [*self._metadata_faults, *filter(_is_metadata_fault, record)]
+            faults = [*self._metadata_faults, *(e for e in record if e.about.is_metadata_fault)]
             is_told = bool(self.destinations.channels)
             self._metadata_faults = list(still_open(faults).values()) if is_told else []
             for channel, outbox in self._outboxes.items():
@@ -232,14 +231,6 @@ class Dispatcher:
 
 
 DISPATCHER: Final[ServiceKey[Dispatcher]] = ServiceKey()
-
-
-def _is_metadata_fault(event: HealthEvent) -> bool:
-    kind, role = event.about.kind, event.about.detail.get("role")
-    is_disk_fault = kind in (ConditionKind.DISK_FAILED, ConditionKind.DISK_READ_ONLY)
-    return kind is ConditionKind.METADATA_FAILED or (
-        is_disk_fault and role == DiskRole.METADATA.value
-    )
 
 
 def _attempt(destinations: Destinations, channel: str, event: HealthEvent) -> NotSent | None:

@@ -19,7 +19,7 @@ from garage_lite.core.health.events import (
     Transition,
     new_events,
     still_open,
-    without_repeats,
+    to_announce,
 )
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
@@ -133,7 +133,7 @@ class HealthMonitor:
         new = new_events(found, events, context.clock.now_ms(), seen)
         if complete is None:  # A problem that could not be observed has not ended.
             new = [event for event in new if event.turn is not Transition.ENDED]
-        dispatcher.add(announce=without_repeats(new), record=new)
+        dispatcher.add(announce=to_announce(new, events), record=new)
         if new and dispatcher.destinations.channels:
             # An event that is in the log causes no alert after a restart, so its alert is saved
             # first.
@@ -147,7 +147,9 @@ class HealthMonitor:
 
     async def _record(self) -> None:
         events = self._dispatcher.unrecorded()
-        if await self._log.add(events):
+        # Without a metadata disk, only the peers store the events, and this node would repeat them.
+        faults = [event for event in events if event.about.is_metadata_fault]
+        if await self._log.add(events) and all(each in self._log.events() for each in faults):
             self._dispatcher.recorded(events)
         else:
             self._dispatcher.save_soon()

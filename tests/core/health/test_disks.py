@@ -1,6 +1,6 @@
 """Tests the state machine of a disk, and the conditions and events that follow from it."""
 
-from functools import reduce
+from functools import partial, reduce
 
 import pytest
 
@@ -13,7 +13,7 @@ from garage_lite.core.health.disks import (
     advance,
     merged,
 )
-from garage_lite.core.health.events import new_events, still_open, without_repeats
+from garage_lite.core.health.events import new_events, still_open, to_announce
 from garage_lite.web.admin.handlers.event_messages import sentence_of
 
 
@@ -85,7 +85,7 @@ def alerts(*steps, **more):
     for number, events in enumerate(steps):
         seen = observed(health := after(events, health), **more)
         new = new_events(conditions(seen, still_open(log)), log, 10 * number, seen)
-        sent += [sentence_of(event, "en") for event in without_repeats(new)]
+        sent += [sentence_of(event, "en") for event in to_announce(new, log)]
         log += new
     return sent
 
@@ -119,6 +119,40 @@ def test_a_backup_disk_is_reported_only_if_it_is_failing():
 def test_failed_metadata_explains_the_errors_of_its_disk():
     roles = (DiskRole.DATA, DiskRole.METADATA)
     assert len(alerts("write_failed", roles=roles, metadata_failed="EIO")) == 1
+
+
+def told(*steps):
+    """Return the alerts of each check, given its time in seconds and what it observes."""
+    log, sent = [], []
+    for seconds, seen in steps:
+        new = new_events(conditions(seen, still_open(log)), log, seconds * 1000, seen)
+        sent.append([f"{e.about.kind.value} {e.turn.value}" for e in to_announce(new, log)])
+        log += new
+    return sent
+
+
+def test_a_missing_disk_and_its_failed_metadata_are_one_outage():
+    only = partial(observed, roles=(DiskRole.DATA, DiskRole.METADATA))
+    assert told(
+        (1, only(after("vanished"))),
+        (2, only(after("vanished write_failed"), metadata_failed="EIO")),
+        (3, only(after("read_failed"), metadata_failed="EIO")),
+        (4, only(after("read_failed"))),
+        (5, only(after("read_failed smart_warned:worn"))),
+    ) == [["disk_failed begun"], [], [], ["metadata_failed ended"], ["disk_failing begun"]]
+
+
+@pytest.mark.parametrize(("still_missing", "later"), [(0, []), (1, ["blocks_missing begun"])])
+def test_blocks_are_called_missing_only_if_the_errors_last(still_missing, later):
+    failing = partial(observed, after("read_failed"), damaged_blocks=1)
+    assert told((3, failing(missing_blocks=1)), (121, failing(missing_blocks=still_missing))) == [
+        ["disk_failing begun"],
+        later,
+    ]
+
+
+def test_damaged_blocks_on_a_working_disk_have_their_alert():
+    assert told((1, observed(DiskHealth(), damaged_blocks=1))) == [["blocks_damaged noticed"]]
 
 
 @pytest.mark.parametrize("event", ["vanished", "stalled", "write_failed", "found_read_only"])
