@@ -32,6 +32,8 @@ class Signer:
     access_key: str
     secret_key: str
     region: str
+    now: datetime.datetime | None = None
+    """The time of its requests, if that is not the present."""
 
     def sign(
         self,
@@ -42,7 +44,7 @@ class Signer:
         extra: Mapping[str, str] | None = None,
     ) -> dict[str, str]:
         """Return all headers of a signed request. Path and query must be escaped and sorted."""
-        now = datetime.datetime.now(datetime.UTC)
+        now = self.now or datetime.datetime.now(datetime.UTC)
         day, moment = now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ")
         headers = {
             "host": self.host,

@@ -36,6 +36,8 @@ class FaultyDisk:
         self.is_full = False
         self.is_gone = False
         """Whether the directory looks like an empty mount point."""
+        self.mounts = 0
+        """How often it was mounted again. The files of an earlier mount stay unusable."""
         self.bad_bytes = set()
         """The (path, offset) of bytes that can't be read."""
         self.stray_writes = []
@@ -51,6 +53,9 @@ class FaultyDisk:
     def hang(self, *, cached_too=False):
         self._hangs_cached = cached_too
         self._answers.clear()
+
+    def set_hung(self, is_hung):
+        (self._answers.clear if is_hung else self._answers.set)()
 
     def recover(self):
         """End every fault except the bad sectors."""
@@ -141,7 +146,11 @@ class FaultyFiles:
 
 class _FaultyFile:
     def __init__(self, file, disk, path):
-        self._file, self._disk, self._path = file, disk, path
+        self._file, self._disk, self._path, self._mount = file, disk, path, disk.mounts
+
+    @property
+    def _is_gone(self):
+        return self._disk.is_gone or self._mount != self._disk.mounts
 
     def read_at(self, offset, length):
         self._check("read_at")
@@ -151,12 +160,13 @@ class _FaultyFile:
 
     def read_cached(self, offset, length):
         disk = self._disk
-        if disk.is_hung or disk.is_dead or disk.is_gone or disk.is_bad(self._path, offset, length):
+        is_bad = disk.is_bad(self._path, offset, length)
+        if disk.is_hung or disk.is_dead or self._is_gone or is_bad:
             return None
         return self._file.read_cached(offset, length)
 
     def _check(self, call):
-        if self._disk.is_gone and call not in _CACHED:
+        if self._is_gone and call not in _CACHED:
             raise _error(errno.EIO, self._path)
         self._disk.check(call, self._path)
 

@@ -11,7 +11,6 @@ import os
 import random
 import socket
 import struct
-import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -24,6 +23,7 @@ from garage_lite.privileged.disks import UNITS, Disks, Owner, mount_unit, system
 from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.server import PrivilegedServer, operation_handlers
 from tests.clients.conftest import Site, boto_client
+from tests.disks.namespace import MountNamespace
 from tests.e2e.appliance import Appliance
 from tests.requirements import require_programs, require_root
 from tests.waiting import until
@@ -39,16 +39,8 @@ class Machine(LocalSystem):
     def __init__(self, stack, folder):
         super().__init__()
         self._stack, self._folder, self.devices, self.units = stack, folder, {}, {}
-        script = "mount -t tmpfs none /srv && mount --make-shared /srv && echo && read line"
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        holder = subprocess.Popen(["unshare", "--mount", "sh", "-c", script], **pipes)
-        assert stack.enter_context(holder).stdout.readline()
-        self.inside = ("nsenter", f"--mount=/proc/{holder.pid}/ns/mnt")
-
-    def must(self, *words):
-        result = super().run(*self.inside, *words)
-        assert not result.status, result
-        return result.output.strip()
+        namespace = MountNamespace(stack)
+        self.inside, self.must = namespace.inside, namespace.must
 
     def plug(self, path):
         image = self._folder / Path(path).name
