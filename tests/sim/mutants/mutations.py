@@ -497,7 +497,10 @@ BLOCKS: Final = (
     Mutant(
         "a batch is committed without a sync",
         ("power fails after a batch",),
-        setting(PackWrite, "_unsynced", lambda _: []),
+        both(
+            setting(PackWrite, "_unsynced", lambda _: []),
+            named("garage_lite.core.disk.pack.writes._check_synced", lambda _: None),
+        ),
     ),
     Mutant(
         "a staged block counts before its batch is committed",
