@@ -37,7 +37,7 @@ class FaultyDisk:
         self.is_gone = False
         """Whether the directory looks like an empty mount point."""
         self.mounts = 0
-        """How often it was mounted again. The files of an earlier mount stay unusable."""
+        """How often it came back, as another device. Files opened before that stay unusable."""
         self.bad_bytes = set()
         """The (path, offset) of bytes that can't be read."""
         self.stray_writes = []
@@ -132,7 +132,7 @@ class FaultyFiles:
                 return path == disk.path
             self._check(disk, call, path)
             if call == "device":
-                return 999 if disk.is_gone else disk.device
+                return 999 if disk.is_gone else disk.device + 100 * disk.mounts
             if disk.is_gone and call == "names":
                 return []
             if disk.is_full and call == "free_bytes":

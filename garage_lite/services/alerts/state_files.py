@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, read_whole, replace_whole
 from garage_lite.core.limits import MIB
+from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 
 log = logging.getLogger(__name__)
@@ -61,7 +62,9 @@ class StateFile:
                 self._stored, self.is_behind = content, False
 
     def _replace(self, content: bytes | None) -> None:
-        if self._files.device(self._directory) != self._device:
+        # A disk that was unplugged comes back as another device, and with the node's key.
+        is_other = self._files.device(self._directory) != self._device
+        if is_other and not self._files.exists(f"{self._directory}/{SECRET_NAME}"):
             raise OSError("its disk is not mounted")
         if content is not None:
             replace_whole(self._files, self._directory, self._name, content)
