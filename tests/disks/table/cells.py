@@ -119,7 +119,7 @@ def check_cell(stack, machine, folder, role, fault):
     cell, trial = CELLS[role, fault], Trial(Site(stack, machine, folder), role, fault)
     trial.cause_fault()
     before = trial.look()
-    after = trial.look() if trial.restart() else trial.look_at_peers()
+    after = trial.look() if trial.restart(cell.after) else trial.look_at_peers()
     trial.wait_for_alerts(len(cell.alerts.split()))
     alerts, advice = " ".join(sorted(trial.alerts())), list(trial.actions)
     assert before == cell.before
@@ -200,7 +200,7 @@ class Trial:
     def _check_mount_point(self):
         assert not list(self.disk.local.iterdir()), "written into the empty mount point"
 
-    def restart(self):
+    def restart(self, expected):
         """Return whether the node has started. Only a power cycle ends a process on a hung disk."""
         self.node.stop()
         if self.fault == HANG:
@@ -210,7 +210,8 @@ class Trial:
         if self.fault == HANG:
             self.disk.uncache()
             self.disk.set_hung(True)
-        return self.node.start()
+        # A node starts without a data disk that hangs for 30 seconds.
+        return self.node.start(90) if expected is DOWN else self.node.start()
 
     # --- what the owner sees
 

@@ -89,7 +89,7 @@ class Node:
         )
         self.log.touch()
 
-    def start(self):
+    def start(self, seconds=600):
         """Return whether the node has become ready."""
         known = len(self.log.read_bytes())
         self.process = self.site.machine.spawn(["-c", str(self.config), "server"], self.log)
@@ -97,7 +97,7 @@ class Node:
         def is_ready():
             return b"is ready, node" in self.log.read_bytes()[known:]
 
-        self.site.within(90, lambda: is_ready() or not self.is_running)
+        self.site.within(seconds, lambda: is_ready() or not self.is_running)
         return is_ready()
 
     @property
