@@ -187,6 +187,13 @@ _SELECTED_WORKLOADS: Final = (
     "registers, busy",
 )
 
+_SELECTED_CELLS: Final = (
+    "only disk-gone and back",
+    "added disk-bad sectors",
+    "backup disk-full",
+    "one node of three-hang",
+)
+
 SELECTION: Final = (
     # The pinned releases, whatever their part
     "tests/release",
@@ -201,6 +208,7 @@ SELECTION: Final = (
     "tests/core/disk/lsm/test_crash.py::test_every_crash_keeps_what_was_acknowledged[4]",
     "tests/core/disk/pack/test_crashes.py::test_a_power_cut_at_any_point_loses_nothing_acknowledged",
     "tests/services/backup/test_power_cuts.py::test_a_cut_first_run_leaves_nothing_or_the_new_state",
+    *(f"tests/disks/table/test_simulated.py::test_a_cell[{cell}]" for cell in _SELECTED_CELLS),
     # cluster
     "tests/cluster/test_agreement.py::test_messages_are_delayed",
     "tests/cluster/test_agreement.py::test_a_replica_that_missed_writes_has_them_after_settle[cd694862]",
@@ -224,6 +232,8 @@ SELECTION: Final = (
     "tests/durability/test_volumes.py::test_modes_that_a_platform_has_changed",
     # slow
     "tests/server/test_doctor_lag.py",
+    "tests/disks/test_removal.py::test_a_backup_heals_what_it_has_and_the_rest_is_named",
+    "tests/disks/test_replace_commands.py::test_an_appliance_without_systemd_adds_replaces_and_removes",
     "tests/test_sparse_python.py",
     "tests/fuzz/test_fuzz.py",
     "tests/services/backup/test_released_data.py",

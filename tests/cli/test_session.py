@@ -22,6 +22,10 @@ ELSEWHERE = {
     "doctor": "test_doctor.py, over stopped nodes",
     "server": "the node that all this runs against",
     "node join": "test_join.py, with two nodes",
+    **dict.fromkeys(
+        (" ".join(path) for path in COMMANDS if path[0] == "disk"),
+        "tests/disks, with disks that fail",
+    ),
     **dict.fromkeys(("loss list", "loss accept"), "tests/e2e/test_losses.py"),
     **dict.fromkeys(
         ("events", "troubles", "recovery-kit create", "recovery-kit restore"),

@@ -134,10 +134,12 @@ async def run_on_disk(files: Files, path: str, function: Callable[..., T], *argu
 
 
 class _MonitoredFile:
-    __slots__ = ("_disk", "_file", "_observe")
+    __slots__ = ("_disk", "_file", "_observe", "close")
 
     def __init__(self, files: MonitoredFiles, disk: Disk, file: File) -> None:
         self._observe, self._disk, self._file = files.observe, disk, file
+        self.close = file.close
+        """A finalizer that holds it must not keep the disks, and so the whole node, in memory."""
 
     def size(self) -> int:
         return self._file.size()
@@ -162,6 +164,3 @@ class _MonitoredFile:
 
     def map(self, offset: int, length: int) -> memoryview:
         return self._file.map(offset, length)
-
-    def close(self) -> None:
-        self._file.close()

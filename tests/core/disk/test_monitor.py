@@ -1,6 +1,8 @@
 """Tests that a disk's state follows its calls, recovers by itself, and survives a restart."""
 
 import asyncio
+import gc
+import weakref
 from contextlib import suppress
 
 import pytest
@@ -101,3 +103,13 @@ async def test_an_error_in_another_directory_says_nothing_about_the_disk(world):
     world.faulty.disk("/data2").is_dead = True
     world.write("/data2/file")
     assert world.disk.state is DiskState.WORKING
+
+
+async def test_the_finalizer_of_a_file_keeps_no_disk_in_memory():
+    world = World()
+    close = world.files.open("/data/file", OpenMode.CREATE).close
+    disk = weakref.ref(world.disk)
+    del world
+    gc.collect()
+    assert disk() is None
+    close()

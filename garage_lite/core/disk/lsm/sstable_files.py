@@ -167,7 +167,7 @@ class SSTableFile:
     def _open(self) -> None:
         """Open the file. The previous one stays open, because another thread may be reading it."""
         file = self._file = self._files.open(self.path, OpenMode.READ)
-        self._closers.append(weakref.finalize(self, _close, file, self.path))
+        self._closers.append(weakref.finalize(self, _close, file.close, self.path))
 
     def _read_filter(self, source: Readable, room: int) -> memoryview | CheckedFilter:
         pieces = bloom_pieces(source, self.checked_footer)
@@ -430,10 +430,10 @@ class SSTableFile:
                     yield [shared + suffix for suffix in suffixes[low:high]], values[low:high]
 
 
-def _close(file: File, path: str) -> None:
+def _close(close: Callable[[], None], path: str) -> None:
     """Close a file and only log errors, since a file that was only read cannot lose data."""
     try:
-        file.close()
+        close()
     except OSError as error:
         _log.warning("%s could not be closed: %s", path, error)
 

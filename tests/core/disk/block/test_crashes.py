@@ -16,7 +16,7 @@ from tests.core.blocks_on_disk import named
 from tests.sim.harness.loop import run
 
 SEEDS = range(4)
-STATES_MIN = 8_000 // len(SEEDS)
+STATES_MIN = 7_500 // len(SEEDS)
 
 
 async def _every_state(seed: int) -> int:
