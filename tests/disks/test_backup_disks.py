@@ -6,9 +6,12 @@ import contextlib
 import pytest
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.monitor import Disk, Measurement
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import ScheduleOptions
-from garage_lite.core.health.disks import DiskRole, DiskState
+from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
+from garage_lite.system import SystemClock
 from tests.disks.hung_node import faulty_host, hung_node
 from tests.services.backup.world import FOLDER, content
 from tests.waiting import until_async
@@ -155,3 +158,38 @@ async def test_an_idle_or_unplugged_disk_is_left_alone(monkeypatch):
             await box.service._look_at_folder(FOLDER)
             assert (state(box), box.node.disks._faulty()) == (expected, [])
         assert (faulty.device_calls, outcomes(box)[0]) == (calls, (1, None))
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize(
+    ("fault", "during"), [("is_full", DiskState.FULL), ("is_read_only", DiskState.READ_ONLY)]
+)
+async def test_a_backup_is_repeated_once_its_disk_takes_writes(monkeypatch, fault, during):
+    async with two_destinations(monkeypatch) as (box, faulty):
+        setattr(faulty, fault, True)
+        await run(box, FOLDER)
+        calls = faulty.device_calls
+        await box.service._look_at_folder(FOLDER)
+        free = box.disk(DiskRole.BACKUP, FOLDER).space.free
+        assert (state(box), free == 0) == (during, fault == "is_full")
+        assert (faulty.device_calls, box.service.is_running) == (calls, False)
+        faulty.recover()
+        box.service._scheduler.wake()
+        await until_async(lambda: outcomes(box)[0] == (2, None))
+        assert state(box) is DiskState.WORKING
+
+
+@pytest.mark.parametrize("event", [DiskEvent.OUT_OF_SPACE, DiskEvent.FOUND_READ_ONLY])
+def test_a_refusal_that_no_measurement_shows_does_not_end_by_looking(tmp_path, event):
+    disk = Disk(LocalFiles(), SystemClock(), DiskRole.BACKUP, str(tmp_path), "id")
+    disk._measurement = lambda: Measurement(1 << 30, 1 << 31)
+    disk.note(event)
+    assert disk.look() and disk.look() and disk.state is not DiskState.WORKING
+
+
+def test_a_disk_that_returns_and_hangs_is_not_called_missing(tmp_path):
+    disk = Disk(LocalFiles(), SystemClock(), DiskRole.BACKUP, str(tmp_path / "gone"), "id")
+    disk.space = Measurement(1, 2)
+    assert not disk.look() and (disk.state, disk.space.total) == (DiskState.MISSING, 0)
+    disk.note(DiskEvent.STALLED)
+    assert disk.state is DiskState.NOT_RESPONDING

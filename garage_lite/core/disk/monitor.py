@@ -58,6 +58,8 @@ RECHECK_SECONDS: Final = 5.0
 """How often a disk is examined while it has a fault that can pass."""
 _PROBE_SECONDS_MAX: Final = 60.0
 """The longest pause between two test writes to a disk that refuses them."""
+_FREED_BYTES_MIN: Final = 8 * BLOCK_BYTES
+"""The space that a full backup disk must gain before it no longer counts as full."""
 _CALL_THREADS: Final = 2
 """The threads of `Disk.run`, so that one long call does not delay the short ones."""
 _TAG: Final = 1
@@ -117,6 +119,8 @@ class Disk:
         self._given_up: set[object] = set()
         self._examining: asyncio.Future[None] | None = None
         self._probe_at_us, self._probe_pause_s = 0, 0.0
+        self._free_when_full: int | None = None
+        """The least free space that `look` has measured since the disk became full."""
 
     # --- the state
 
@@ -162,7 +166,11 @@ class Disk:
     def note(self, event: DiskEvent, reason: str = "") -> None:
         with self._lock:
             before = self._health
-            after = self._health = advance(before, event, self._clock.now_ms(), reason)
+            after = advance(before, event, self._clock.now_ms(), reason)
+            is_new_stall = event is DiskEvent.STALLED and Cause.STALLED not in before.causes
+            if is_new_stall and self.role is DiskRole.BACKUP:
+                after = after.without(Cause.MISSING)  # An empty mount point would have answered.
+            self._health = after
             if self.role is DiskRole.DATA and after.cause in (Cause.MISSING, Cause.EMPTIED):
                 self.is_closed |= after.cause is not before.cause
         if after == before:
@@ -316,11 +324,41 @@ class Disk:
         if not self.is_slow:
             self.note(DiskEvent.RESPONDED)
 
-    def _measure(self) -> None:
+    def look(self) -> bool:
+        """Measure a backup disk without waking it, and return whether it is present. Blocks.
+
+        Nothing is written, so a fault of its writes ends only if the measurement has improved: a
+        file system can refuse writes although it reports that it is writable and has room.
+        """
+        before, least = self.space, self._free_when_full
+        self._free_when_full = None
+        self.note_presence(is_present := self.is_present())
+        try:
+            self.space = self._measurement() if is_present else Measurement(device=before.device)
+        except OSError as error:
+            self.note_error(error, is_write=False)
+            self.space = Measurement(device=before.device)
+        now, causes = self.space, self._health.causes
+        if not now.total:
+            return is_present
+        if Cause.READ_ONLY in causes and now.volume.writable and not before.volume.writable:
+            self.note(DiskEvent.FOUND_WRITABLE)
+        if Cause.NO_SPACE in causes:
+            least = now.free if least is None else min(least, now.free)
+            if now.free >= least + _FREED_BYTES_MIN:
+                self.note(DiskEvent.SPACE_FREED)
+            else:
+                self._free_when_full = least
+        return is_present
+
+    def _measurement(self) -> Measurement:
         files, path = self._files, self.path
         free, total = files.free_bytes(path), files.total_bytes(path)
-        self.space = Measurement(free, total, files.volume(path), files.device(path))
-        causes = self._health.causes
+        return Measurement(free, total, files.volume(path), files.device(path))
+
+    def _measure(self) -> None:
+        self.space = self._measurement()
+        free, total, causes = self.space.free, self.space.total, self._health.causes
         if self.probe_path is None:
             self.note_write()  # the faults of writes mean nothing
         elif not self.space.volume.writable:
@@ -494,7 +532,7 @@ class Disks:
             is_saved = await self._try_to_save()
 
     def _faulty(self) -> list[Disk]:
-        """The next backup finds out whether the other faults of its disk have passed."""
+        """The backup service finds out whether the other faults of its disks have passed."""
         return [
             disk
             for disk in self._disks

@@ -65,6 +65,8 @@ class DiskEvent(Enum):
     WRITE_SUCCEEDED = "write_succeeded"
     OUT_OF_SPACE = "out_of_space"
     FOUND_READ_ONLY = "found_read_only"
+    FOUND_WRITABLE = "found_writable"
+    SPACE_FREED = "space_freed"
     VANISHED = "vanished"
     FOUND = "found"
     STALLED = "stalled"
@@ -94,6 +96,8 @@ _EFFECTS: Final[Mapping[DiskEvent, _Effect]] = {
     ),
     DiskEvent.OUT_OF_SPACE: _Effect(sets=(Cause.NO_SPACE,), clears=(Cause.READ_ONLY,)),
     DiskEvent.FOUND_READ_ONLY: _Effect(sets=(Cause.READ_ONLY,)),
+    DiskEvent.FOUND_WRITABLE: _Effect(clears=(Cause.READ_ONLY,)),
+    DiskEvent.SPACE_FREED: _Effect(clears=(Cause.NO_SPACE,)),
     DiskEvent.VANISHED: _Effect(sets=(Cause.MISSING,)),
     DiskEvent.FOUND: _Effect(clears=(Cause.MISSING,)),
     DiskEvent.STALLED: _Effect(sets=(Cause.STALLED,)),

@@ -10,7 +10,7 @@ from functools import partial
 
 from garage_lite.core.disk.monitor import Disk, Disks
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.health.disks import DiskRole
+from garage_lite.core.health.disks import Cause, DiskRole
 from garage_lite.services.backup.location import FolderDisk
 from garage_lite.services.backup.repository.backend import ROOT, ROOT_COPY
 
@@ -50,6 +50,11 @@ class FolderDisks:
         addresses = list(self._scheduled)
         self.keep_only([each for each in addresses if each != address])
         self.keep_only(addresses)
+
+    def refuses_writes(self, address: str) -> bool:
+        """Return whether the disk of a scheduled folder is known to be full or read-only."""
+        disk = self._scheduled.get(address)
+        return disk is not None and bool({Cause.NO_SPACE, Cause.READ_ONLY} & {*disk.health.causes})
 
     def _has_root(self, address: str) -> bool:
         return any(self._disks.files.exists(f"{address}/{name}") for name in (ROOT, ROOT_COPY))

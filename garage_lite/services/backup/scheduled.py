@@ -168,11 +168,7 @@ class Destination:
             return False
 
     async def is_folder_there(self) -> bool:
-        def look(disk: Disk) -> bool:
-            disk.note_presence(is_present := disk.is_present())
-            return is_present
-
-        return await self._ask_folder(look)
+        return await self._ask_folder(lambda disk: disk.look())
 
     async def is_folder_damaged(self) -> bool:
         """Return whether a verification has left a note of damage."""

@@ -517,12 +517,15 @@ class BackupService:
 
     async def _look_at_folder(self, address: str) -> None:
         """Count damage that the command `backup verify` has noted as a failed run. After a failure,
-        request a run as soon as a missing folder is there again."""
+        request a run as soon as a missing folder is there again, or its disk takes writes again."""
         before = self.record.find(address)
         if before is None or not before.is_folder or address in self._to_verify:
             return
         folder = await self._open(Location(address, on=self._disks.of(address)))
+        refused_writes = self._disks.refuses_writes(address)
         is_there = await folder.is_folder_there()
+        if refused_writes and not self._disks.refuses_writes(address):
+            self._present.discard(address)
         if before.failure is not None:
             if not is_there:
                 self._present.discard(address)
