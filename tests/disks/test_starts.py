@@ -27,7 +27,9 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.workers.block.usage import UsageWorker
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.node import Platform, running_node
 from garage_lite.server import read_only
 from garage_lite.system import SystemClock, SystemEntropy
@@ -336,3 +338,15 @@ async def test_read_only_metadata_is_served_only_by_a_single_node(box, monkeypat
         await until_async(lambda: box.is_working(DiskRole.METADATA))
         await read_only.restart_when_writable(box.node, lambda: restarts.append(True))
     assert restarts
+
+
+async def test_the_recount_for_a_storage_limit_waits_for_a_missing_disk(box):
+    async with box.running() as store:
+        worker, store.space.limit = UsageWorker(store, SystemClock()), 1 << 30
+        box.second.is_gone = True
+        await box.node.disks.examine()
+        assert await worker.work() == IDLE and not store.space.counted.is_set()
+        assert worker.progress().freeform == ("waiting for a disk",)
+        box.second.recover()
+        await box.catch_up()
+        assert await worker.work() != IDLE

@@ -95,7 +95,8 @@ def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
 
     A write of the log that seemed to fail may have been stored, and is then repeated. Turning a
     backup off or retiring a disk ends all of its conditions at once. A disk whose problem has
-    become another one is not said to work again.
+    become another one is not said to work again. One that is failing does take writes, so the end
+    of its being read-only is kept.
     """
     first: dict[tuple[Any, ...], HealthEvent] = {}
     for event in events:
@@ -103,12 +104,18 @@ def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
         ends_all = about.detail.get(TURNED_OFF) or about.detail.get(IS_RETIRED)
         what = (about.node, about.detail.get("path")) if ends_all else about.key
         first.setdefault((event.at_ms, event.turn, what), event)
-    begun = {_disk_and_time(each) for each in first.values() if each.turn is Transition.BEGUN}
+    begun = [each for each in first.values() if each.turn is Transition.BEGUN]
     return [
         each
         for each in first.values()
-        if each.turn is not Transition.ENDED or _disk_and_time(each) not in begun - {None}
+        if each.turn is not Transition.ENDED or not any(_replaces(new, each) for new in begun)
     ]
+
+
+def _replaces(begun: HealthEvent, ended: HealthEvent) -> bool:
+    kinds = ended.about.kind, begun.about.kind
+    is_writable = kinds == (ConditionKind.DISK_READ_ONLY, ConditionKind.DISK_FAILING)
+    return _disk_and_time(ended) == _disk_and_time(begun) is not None and not is_writable
 
 
 def to_announce(new: Sequence[HealthEvent], earlier: Sequence[HealthEvent]) -> list[HealthEvent]:

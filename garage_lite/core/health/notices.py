@@ -23,6 +23,7 @@ class NoticeKind(Enum):
     JOINING = "joining"
     RETIRING = "retiring"
     REBALANCING = "rebalancing"
+    COPYING_PAUSED = "copying_paused"
     COPYING = "copying"
     EMPTYING = "emptying"
     CHECKING = "checking"
@@ -54,6 +55,10 @@ class NodeProgress:
     """It distrusts its clock, shares its identity with a process, or has a forked layout."""
     has_stopped_compacting: bool = False
     is_emptying_disk: bool = False
+    refuses_blocks: bool = False
+    """No disk takes its blocks, or it is at its storage limit, so it fetches none."""
+    lacks_disk: bool = False
+    """A disk is missing or not responding. That is a condition, and its check waits for it."""
 
 
 def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: bool) -> list[Notice]:
@@ -86,10 +91,10 @@ def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
     elif node.is_recovering:
         yield NoticeKind.RECOVERING
     elif node.is_copying:
-        yield NoticeKind.COPYING
+        yield NoticeKind.COPYING_PAUSED if node.refuses_blocks else NoticeKind.COPYING
     if node.is_emptying_disk:
         yield NoticeKind.EMPTYING
-    if node.is_checking:
+    if node.is_checking and not node.lacks_disk:
         yield NoticeKind.CHECKING
     if node.has_stopped_compacting:
         yield NoticeKind.COMPACTION_STOPPED

@@ -152,8 +152,10 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
         case ConditionKind.METADATA_FAILED:
             is_read_only = "read-only file system" in condition.detail.get("reason", "").lower()
             yield RemedyAction("check_mount" if is_read_only else "restart")
+            yield RemedyAction("replace_disk")
             yield _restoration(situation)
-            yield from _replacements(condition.node, situation)
+            if len(situation.roles) > 1:  # A new node needs another one to get its data from.
+                yield from _replacements(condition.node, situation)
         case ConditionKind.METADATA_DAMAGED:
             yield RemedyAction("doctor")
         case ConditionKind.OBJECTS_UNREADABLE:
@@ -211,13 +213,16 @@ def _disk_actions(condition: HealthCondition, situation: Situation) -> Iterator[
     if condition.kind is ConditionKind.DISK_FAILING:
         is_backup = condition.detail.get("role") == "backup"
         yield RemedyAction("replace_backup_disk" if is_backup else "replace_disk")
+        if is_backup and not condition.detail.get("smart"):
+            yield RemedyAction("verify_backup_disk")
         body = {"disk": condition.detail.get("disk", "")}
         call = AdminCall("AcknowledgeDisk", {"node": condition.node, "body": body})
         yield RemedyAction("acknowledge_disk", (call,))
     elif condition.kind is ConditionKind.DISK_READ_ONLY:
         if not condition.detail.get("reason"):
             yield RemedyAction("check_permissions")
-        yield RemedyAction("check_mount")
+        is_data = condition.detail.get("role") == "data"
+        yield RemedyAction("check_data_mount" if is_data else "check_mount")
         yield RemedyAction("replace_disk")
     else:
         yield RemedyAction("restart" if "state" not in condition.detail else "check_cable")

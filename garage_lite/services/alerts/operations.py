@@ -84,7 +84,8 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
 async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
     current, dispatcher = destinations(context), context.services.find(DISPATCHER)
-    message = sample_message(current.language, current.cluster, context.facts.hostname)
+    name = display_name(context, context.facts.node)
+    message = sample_message(current.language, current.cluster, context.facts.hostname, name)
 
     async def test(channel: str) -> dict[str, Any]:
         failure = None

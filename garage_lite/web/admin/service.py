@@ -67,6 +67,7 @@ _HEALTH_TEXT: Final = {
     "healthy": "Garage Lite is fully operational",
     "degraded": "Garage Lite is operational but some storage nodes are unavailable",
     "faulty": "Garage Lite is running but has a problem; run `garage-lite troubles`",
+    "stopped": "This node can't write its metadata; run `garage-lite troubles`",
     "unavailable": "Quorum is not available for some/all partitions, reads and writes will fail",
 }
 COMMON_HEADERS: Final = {
@@ -166,14 +167,16 @@ class AdminEndpoint:
         return _public_file(found.body, found.content_type, manual.CONTENT_SECURITY_POLICY)
 
     async def _health(self, request: web.BaseRequest) -> web.Response:
-        status = health(self._context).status
+        found = health(self._context)
+        status, code = found.status, 503 if found.status == "unavailable" else 200
+        if code == 503 and 0 < found.partitions == found.partitions_quorum:
+            status = "stopped"
         if status == "healthy" and await self._faults.any():
             status = "faulty"
         text = (
             f"{_HEALTH_TEXT[status]}\nConsult the full health check API endpoint at"
             " /v2/GetClusterHealth for more details\n"
         )
-        code = 503 if status == "unavailable" else 200
         return web.Response(status=code, text=text, headers=COMMON_HEADERS)
 
     async def _check(self, request: web.BaseRequest) -> web.Response:

@@ -102,6 +102,13 @@ def test_a_disk_with_another_problem_is_not_said_to_work_again():
     ]
 
 
+def test_a_failing_disk_is_said_to_take_writes_again():
+    assert alerts("read_failed:EIO found_read_only", "write_succeeded")[1:] == [
+        "A disk of a is failing: /d0 (EIO).",
+        "a can write to /d0 again.",
+    ]
+
+
 def test_an_emptied_disk_is_not_said_to_work_again():
     sent = alerts("read_failed", "write_failed emptying_started", "emptying_finished")
     assert sent[2:] == ["a no longer uses the disk of /d0."]

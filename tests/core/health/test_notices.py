@@ -21,6 +21,13 @@ from garage_lite.web.i18n import LANGUAGES
         (NodeProgress("b", is_up=False, is_copying=True), False, [("offline", ("b",))]),
         (NodeProgress("b", is_copying=True), False, [("copying", ("b",))]),
         (NodeProgress("b", is_checking=True), False, [("checking", ("b",))]),
+        (NodeProgress("b", is_checking=True, lacks_disk=True), False, []),
+        (NodeProgress("b", refuses_blocks=True), False, []),
+        (
+            NodeProgress("b", is_copying=True, refuses_blocks=True),
+            False,
+            [("copying_paused", ("b",))],
+        ),
         (NodeProgress("b", has_alarm=True), False, [("alarm", ("b",))]),
         (NodeProgress("b", is_silent=True), False, [("no_report", ("b",))]),
     ],

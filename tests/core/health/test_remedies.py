@@ -151,3 +151,30 @@ def test_a_node_with_the_only_copy_is_neither_removed_nor_restored_from_a_kit() 
 def test_a_read_only_file_system_is_not_blamed_on_permissions(kind, reason, first) -> None:
     (problem,) = problems_of([(HealthCondition(kind, "c", {"reason": reason}), 5)], SITUATION)
     assert problem.actions[0].name == first
+
+
+@pytest.mark.parametrize(
+    ("kind", "detail", "expected"),
+    [
+        (ConditionKind.METADATA_FAILED, {}, "restart replace_disk restore_backup"),
+        (
+            ConditionKind.DISK_READ_ONLY,
+            {"role": "data", "reason": "EROFS"},
+            "check_data_mount replace_disk",
+        ),
+        (
+            ConditionKind.DISK_FAILING,
+            {"role": "backup"},
+            "replace_backup_disk verify_backup_disk acknowledge_disk",
+        ),
+        (
+            ConditionKind.DISK_FAILING,
+            {"role": "backup", "smart": "worn"},
+            "replace_backup_disk acknowledge_disk",
+        ),
+    ],
+)
+def test_a_single_node_is_offered_what_helps_it(kind, detail, expected) -> None:
+    single = Situation(Safety(1, 1, False, True), ROLES[:1], (), 1, False)
+    (problem,) = problems_of([(HealthCondition(kind, "a", detail), 5)], single)
+    assert [action.name for action in problem.actions] == expected.split()

@@ -221,6 +221,15 @@ async def test_a_bug_of_ours_is_told_without_details(
 # --- health check and status page
 
 
+async def test_failed_metadata_is_not_called_a_lost_quorum(port: Port, monkeypatch) -> None:
+    await give_role(port.lone)
+    metadata = port.lone.context.metadata
+    failed = replace(metadata.status(), failed="Read-only file system")
+    monkeypatch.setattr(metadata, "status", lambda: failed)
+    status, text, _ = await port.ask("GET", "/health", headers={})
+    assert status == 503 and text.startswith("This node can't write its metadata")
+
+
 async def test_health_for_load_balancers(port: Port) -> None:
     status, text, _ = await port.ask("GET", "/health", headers={})
     assert status == 503 and text.startswith("Quorum is not available")

@@ -17,6 +17,7 @@ from typing import Final
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.health.disks import UNAVAILABLE, DiskRole
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.workers.runtime.runner import (
@@ -59,13 +60,18 @@ class UsageWorker:
         if self._space.counted.is_set() or begun_us - self._saved_us >= SAVE_SECONDS * 1_000_000:
             self._saved_us = begun_us
             await self._files.save_count()
-        if self._space.counted.is_set():
+        if self._space.counted.is_set() or self._lacks_disk():
             return IDLE
         await self._recount_some()
         now_us = self._clock.monotonic_us()
         if now_us - self._recount_us < FULL_SPEED_US:
             return BUSY
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(now_us - begun_us, 1))
+
+    def _lacks_disk(self) -> bool:
+        """Return whether the recount must wait for a disk. The saved count applies meanwhile."""
+        disks = self._files.disks
+        return any(disk.role is DiskRole.DATA and disk.state in UNAVAILABLE for disk in disks)
 
     async def _recount_some(self) -> None:
         # After an error, the recount starts again.
@@ -87,9 +93,10 @@ class UsageWorker:
     def progress(self) -> WorkerProgress:
         if self._space.limit is None:
             return WorkerProgress(freeform=("no limit is set",))
-        return WorkerProgress(
-            freeform=() if self._space.counted.is_set() else ("counting the blocks",)
-        )
+        if self._space.counted.is_set():
+            return WorkerProgress()
+        doing = "waiting for a disk" if self._lacks_disk() else "counting the blocks"
+        return WorkerProgress(freeform=(doing,))
 
 
 class LimitCompactionWorker:

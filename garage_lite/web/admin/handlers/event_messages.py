@@ -80,8 +80,9 @@ def notice_text(kind: str, names: Sequence[str], language: str = "en") -> str:
     return translate(language, f"notice.{kind}", n=len(names), names=", ".join(names))
 
 
-def sample_message(language: str, cluster: str, node: str) -> AlertMessage:
-    sentence = translate(language, _TEST, name=node)
+def sample_message(language: str, cluster: str, node: str, name: str = "") -> AlertMessage:
+    """Return the test alert of the node with this host name and, if it differs, display name."""
+    sentence = translate(language, _TEST, name=name or node)
     return AlertMessage(cluster, sentence + "\n", {"kind": "test", "node": node}, sentence)
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.conditions import (
+    DISK_KINDS,
     MOMENTARY,
     REFUSES_WRITES,
     REPORTER_KINDS,
@@ -41,6 +42,7 @@ from garage_lite.web.admin.protocol.operation import reads
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""
 _KINDS: Final = {kind.value: kind for kind in ConditionKind}
+_STORAGE_KINDS: Final = DISK_KINDS | {ConditionKind.DISK_FULL, ConditionKind.LIMIT_REACHED}
 _RISKS: Final = {risk.value for risk in Risk}
 
 
@@ -175,6 +177,7 @@ def _progress(
     stored = [node in version.storage_nodes for version in history.active if version.ready]
     has_given_up = HealthCondition(ConditionKind.BLOCKS_MISSING, node.hex()).key in present
     is_fetching = bool(report.get("fetching")) and not has_given_up
+    own = [each for each in present.values() if each.node == node.hex()]
     return NodeProgress(
         display_name(context, node) or node.hex()[:16],
         is_up=node in context.up,
@@ -187,4 +190,6 @@ def _progress(
         has_alarm=bool(report.get("alarms")),
         has_stopped_compacting=bool(report.get("compactionError")),
         is_emptying_disk=bool(report.get("emptying")),
+        refuses_blocks=any(each.kind in _STORAGE_KINDS and each.fails_writes for each in own),
+        lacks_disk=any(each.kind in DISK_KINDS and each.loses_copies for each in own),
     )

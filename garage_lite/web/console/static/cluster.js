@@ -61,7 +61,7 @@ export function healthSummary(health, current, nodes) {
   if (health.status === "unavailable" || health.failsReads || !safety.readable) return summary("bad", "health.bad");
   if (isDegraded) return summary("warn", "health.degraded", t("health.degraded_text"));
   const promise = durabilityText(durability, lacksCopies(current));
-  const stalled = kinds.some((kind) => ["no_report", "alarm", "compaction_stopped"].includes(kind));
+  const stalled = kinds.some((kind) => ["no_report", "alarm", "copying_paused", "compaction_stopped"].includes(kind));
   if (troubles.length || zoneWarnings.length || stalled) return summary("warn", "health.troubled", promise);
   if (kinds.some((kind) => kind !== "checking")) return summary("warn", "health.copying", promise);
   if (kinds.length) return summary("warn", "health.checking");

@@ -22,7 +22,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.core.workers.block import presence
 from garage_lite.services.alerts.monitor import HealthMonitor
-from garage_lite.web.admin.handlers.event_messages import message_of
+from garage_lite.web.admin.handlers.event_messages import message_of, sample_message
 from garage_lite.web.admin.handlers.health import FaultProbe
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
@@ -213,8 +213,19 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
         (Unavailable("no answer"), {"no_report"}),
         ({"checking": True}, {"checking"}),
         ({"troubles": [{"kind": "no_inodes", "detail": {}}, {"kind": "newer"}]}, {"no_inodes"}),
+        (
+            {
+                "checking": True,
+                "troubles": [{"kind": "disk_failed", "detail": {"state": "missing"}}],
+            },
+            {"disk_failed"},
+        ),
+        (
+            {"fetching": True, "troubles": [{"kind": "limit_reached", "detail": {}}]},
+            {"limit_reached", "copying_paused"},
+        ),
     ],
-    ids=["older release", "silent", "checking", "trouble"],
+    ids=["older release", "silent", "checking", "trouble", "missing disk", "no room"],
 )
 async def test_what_another_node_reports(lone, answer, expected):
     await lay_out(lone, "a", "b")
@@ -300,3 +311,8 @@ async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     assert (await lone.here("AcceptLosses", {}))["losses"] == [loss]
     assert await verdicts(lone.context) == ALL_WELL
     assert len(await alerts("en")) == 1
+
+
+def test_the_test_alert_uses_the_name_of_the_other_alerts():
+    message = sample_message("en", "", "vm", "attic")
+    assert "from attic." in message.text and message.event["node"] == "vm"
