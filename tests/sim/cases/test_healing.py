@@ -84,7 +84,7 @@ def test_a_node_is_emptied_side_by_side() -> None:
             async with queue_of(old)._reading:
                 await cluster.change_layout(0, [0, 1, 3])
                 await asyncio.sleep(120)
-            # It takes 90 to 140, depending on the seed. One by one, it would take at least 400.
+            # It takes 90 to 140, depending on the seed. There are 200 blocks.
             await within(160, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600))
         assert len(stored_blocks(new)) == 200
 
