@@ -26,10 +26,11 @@ AGE_MS_MAX: Final = 4 * 86_400_000
 class _Queued(NamedTuple):
     event: HealthEvent
     since_s: float
+    was_rejected: bool = False
 
 
 class Outbox:
-    """The queue of one channel. A rejected alert is repeated only after `retry`."""
+    """The queue of one channel. A rejected alert is repeated after `retry` or `add`."""
 
     def __init__(self) -> None:
         self.revision = ""
@@ -57,6 +58,10 @@ class Outbox:
     def add(self, events: Iterable[HealthEvent], now_s: float) -> None:
         """Queue new alerts. They end a long pause, because the channel may work again."""
         for event in events if self.revision else ():
+            if self._rejected:
+                again = (each._replace(was_rejected=True) for each in self._rejected)
+                self._waiting = deque([*again, *self._waiting], maxlen=UNSENT_MAX)
+                self._rejected.clear()
             self._waiting.append(_Queued(event, now_s))
             self._paused_until_s = min(self._paused_until_s, now_s + 60)
 
@@ -73,7 +78,13 @@ class Outbox:
 
     def failed(self, event: HealthEvent, reason: str, now_s: float, *, is_permanent: bool) -> None:
         if is_permanent:
-            self._rejected.extend(self._take(event))
+            taken = self._take(event)
+            self._rejected.extend(_Queued(each.event, each.since_s) for each in taken)
+            if any(each.was_rejected for each in taken):  # Old alerts must not delay a new one.
+                while self._waiting and self._waiting[0].was_rejected:
+                    self._rejected.append(self._waiting.popleft()._replace(was_rejected=False))
+                self.problem = self.problem or reason
+                return
         delay = DELAYS_MINUTES[min(self._failures, len(DELAYS_MINUTES) - 1)]
         self._failures += 1
         self._paused_until_s = now_s + 60 * delay

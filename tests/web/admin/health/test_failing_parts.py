@@ -188,7 +188,7 @@ async def test_a_channel_that_rejects_is_a_problem_until_it_is_remedied(lone, tm
         await watcher.check()
         await dispatcher.save()
         assert "The problem with webhook alerts on attic has cleared" in letters[-1]
-        assert told(hook).count(("disk_full", "begun")) == 1 + (remedy in ("test", "change"))
+        assert told(hook).count(("disk_full", "begun")) == 1 + (remedy != "remove")
 
 
 async def test_a_test_alert_makes_a_failing_peer_try_again(lone):
@@ -203,6 +203,26 @@ async def test_a_test_alert_makes_a_failing_peer_try_again(lone):
         )
         await lone.do("SendTestAlert")
         assert destinations(lone.context).revision("webhook") != before
+
+
+def test_rejected_alerts_go_before_a_new_one_and_do_not_delay_it():
+    about = HealthCondition(ConditionKind.START_FAILED, "a")
+    first, second, third, last = (HealthEvent(n, Transition.BEGUN, about) for n in range(4))
+    outbox = Outbox()
+    outbox.configure("on")
+    outbox.add([first, second], 0)
+    for event in (first, second):
+        outbox.failed(event, "403", 0, is_permanent=True)
+    outbox.add([third], 600)
+    for event in (first, third):
+        assert outbox.due(600) is event
+        outbox.failed(event, "403", 600, is_permanent=True)
+    assert outbox.due(6000) is None and outbox.problem == "403"
+    outbox.add([last], 6000)
+    for event in (first, second, third, last):
+        assert outbox.due(6000) is event
+        outbox.sent(event)
+    assert outbox.pack() is None
 
 
 def test_repeated_failures_are_a_problem_and_a_wrong_clock_drops_no_alert():
