@@ -72,7 +72,7 @@ from garage_lite.server.main import (
     tune_interpreter,
     widen_default_executor,
 )
-from garage_lite.server.read_only import restart_when_writable
+from garage_lite.server.restarts import restart_when_writable
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier

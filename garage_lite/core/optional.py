@@ -13,6 +13,7 @@ import array
 import contextlib
 import errno
 import importlib
+import mmap
 import os
 import socket
 import sys
@@ -55,6 +56,9 @@ _RESOLVE_CACHED: Final = 0x20
 _OPEN_QUIETLY: Final = os.O_RDONLY | os.O_CLOEXEC | getattr(os, "O_NOATIME", 0)
 """Updating the access time could wait for the file system's journal."""
 _CACHED_OPEN_HOW: Final = array.array("Q", [_OPEN_QUIETLY, 0, _RESOLVE_CACHED]).tobytes()
+_MAP_LOCKED: Final = 0x2000
+_MAP_POPULATE: Final = 0x8000
+"""These two are the same on all supported architectures."""
 _PR_SET_PDEATHSIG: Final = 1
 _NO_DESCRIPTOR: Final = 2**31 - 1
 _CTYPES_NAMES: Final = {
@@ -293,6 +297,18 @@ def drop_cached_pages(descriptor: int, offset: int, length: int) -> None:
             "This system refuses posix_fadvise, so checks of stored data may read the page cache"
             " instead of the disk. After a disk error, restart the machine and not only the node."
         )
+
+
+def map_resident(descriptor: int, length: int) -> mmap.mmap:
+    """Map the start of a file, so that it stays in the page cache.
+
+    If the process may not lock memory, the kernel drops the pages when memory is short.
+    """
+    flags = mmap.MAP_SHARED | _MAP_POPULATE
+    try:
+        return mmap.mmap(descriptor, length, flags | _MAP_LOCKED, mmap.PROT_READ)
+    except OSError:
+        return mmap.mmap(descriptor, length, flags, mmap.PROT_READ)
 
 
 def file_system_type(path: str) -> int | None:

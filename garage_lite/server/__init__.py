@@ -14,7 +14,8 @@ mirror_doubt      tells the mirrors whether the cluster may have lost objects
 default_bucket    creates the default access key and bucket
 first_start       gives a node in a volume its role and the key of MINIO_ROOT_USER
 volumes           checks the directories, the modes of secrets and the file systems at startup
-read_only         restarts a node that only serves reads, once its metadata can be written
+restarts          restarts a node that stores nothing, once its metadata can be written
+cached_keys       keeps the files that a command needs to connect in the kernel's cache
 smart             reads SMART for the node's disks
 authorities       loads the certificate authorities on first use
 doctor            checks and repairs the files of a stopped node

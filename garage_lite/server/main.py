@@ -44,10 +44,11 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
+from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
-from garage_lite.server.read_only import restart_when_writable
+from garage_lite.server.restarts import restart_when_writable
 from garage_lite.server.volumes import (
     check_directories,
     has_metadata,
@@ -278,6 +279,7 @@ async def serving(
         if single_node:
             await node.layout.use_single_node(_capacity(config, node))
         async with (
+            keys_cached(config),
             host_names(node, console_listeners),
             prepared(node),
             _monitored_clock(node, clocks),

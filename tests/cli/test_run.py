@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import errno
+import threading
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from garage_lite.cli import main
+from garage_lite.cli.shell import connect
 from garage_lite.config import Config
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.server import main as server_module
@@ -54,11 +57,33 @@ def test_by_configuration(
     node.answers["GetClusterHealth"] = {"status": "unavailable"}
     assert isinstance(node.peer.address, TcpAddress)
     file = config_file(tmp_path, TcpAddress("0.0.0.0", node.peer.address.port))
-    assert "holds no node key yet" in error(capsys, "-c", file, "status")
+    assert "holds no node key" in error(capsys, "-c", file, "status")
     (tmp_path / "meta").mkdir()
     (tmp_path / "meta" / "node_key.pub").write_bytes(KEY.node)
     assert main(["-c", file, "health", "-q"]) == 1
     assert node.asked == [("GetClusterHealth", {})]
+
+
+def test_a_metadata_disk_that_is_gone_fails_or_hangs_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file, answers = Path(config_file(tmp_path)), threading.Event()
+    words, text = ("-c", str(file), "troubles"), file.read_text()
+    for secret in (f'rpc_secret_file = "{tmp_path}/meta/rpc_secret"', f'rpc_secret = "{SECRET}"'):
+        file.write_text(text.replace(f'rpc_secret = "{SECRET}"', secret))
+        assert "the disk with its metadata is missing" in error(capsys, *words)
+
+    def fail(*_: object) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    monkeypatch.setattr(connect, "read_node_id", fail)
+    assert "The disk with the node's metadata has errors" in error(capsys, *words)
+    monkeypatch.setattr(connect, "read_node_id", lambda *_: answers.wait() and None)
+    monkeypatch.setattr(connect, "READ_SECONDS", 0.01)
+    try:
+        assert "is not responding" in error(capsys, *words)
+    finally:
+        answers.set()
 
 
 def test_by_environment(

@@ -27,11 +27,13 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.block.usage import UsageWorker
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.node import Platform, running_node
-from garage_lite.server import read_only
+from garage_lite.server import restarts
+from garage_lite.server.cached_keys import keys_cached
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.blocks_on_disk import allow_freeing, damage, named, noise
 from tests.core.pack_world import compact_once
@@ -318,7 +320,7 @@ async def test_no_snapshot_is_written_where_a_missing_disk_belongs(box):
 
 
 async def test_read_only_metadata_is_served_only_by_a_single_node(box, monkeypatch):
-    meta, restarts = box.files.disk(box.root / "meta"), []
+    meta, restarted = box.files.disk(box.root / "meta"), []
     meta.is_read_only = True
     with pytest.raises(DataDirError, match="only a single node can start"):
         async with box.running():
@@ -328,7 +330,7 @@ async def test_read_only_metadata_is_served_only_by_a_single_node(box, monkeypat
         await box.node.layout.use_single_node(1 << 30)
     (box.root / "meta/metalog/manifest.copy").unlink()
     meta.is_read_only, before = True, box.contents("meta")
-    monkeypatch.setattr(read_only, "RECHECK_SECONDS", 0)
+    monkeypatch.setattr(restarts, "RECHECK_SECONDS", 0)
     async with box.running():
         await box.assert_stored(FIRST, SECOND)
         with pytest.raises(Unavailable, match="read-only file system"):
@@ -336,8 +338,8 @@ async def test_read_only_metadata_is_served_only_by_a_single_node(box, monkeypat
         assert box.contents("meta") == before
         meta.recover()
         await until_async(lambda: box.is_working(DiskRole.METADATA))
-        await read_only.restart_when_writable(box.node, lambda: restarts.append(True))
-    assert restarts
+        await restarts.restart_when_writable(box.node, lambda: restarted.append(True))
+    assert restarted
 
 
 async def test_the_recount_for_a_storage_limit_waits_for_a_missing_disk(box):
@@ -350,3 +352,51 @@ async def test_the_recount_for_a_storage_limit_waits_for_a_missing_disk(box):
         box.second.recover()
         await box.catch_up()
         assert await worker.work() != IDLE
+
+
+async def test_failed_metadata_causes_a_limited_number_of_restarts(
+    box, monkeypatch, caplog
+):
+    meta, restarted = box.files.disk(box.root / "meta"), []
+    monkeypatch.setattr(restarts, "RECHECK_SECONDS", 0.001)
+    monkeypatch.setattr(restarts, "RESTARTS_MAX", 1)
+
+    async def has_outcome():
+        await box.node.disks.examine()
+        return restarted or "has failed again" in caplog.text
+
+    for expected in ([True], []):
+        restarted.clear()
+        async with (
+            box.running(),
+            in_background(restarts.restart_when_writable(box.node, lambda: restarted.append(True))),
+        ):
+            meta.is_dead = True
+            with pytest.raises(NodeError):
+                await box.node.state.set("test", b"value")
+            assert not restarted
+            meta.recover()
+            await until_async(has_outcome)
+            assert restarted == expected
+
+
+def test_old_restarts_do_not_count_even_after_the_clock_was_set_back():
+    day = restarts.PERIOD_MS
+    assert restarts.recent([0, day + 1, 2 * day + 5, 9 * day], 2 * day) == [day + 1, 2 * day + 5]
+
+
+async def test_the_files_that_commands_read_stay_mapped_while_the_node_runs(tmp_path):
+    names = ["garage.toml", "secret", "meta/node_key", "meta/node_key.pub"]
+    (tmp_path / "meta").mkdir()
+    for name in names:
+        (tmp_path / name).write_text(f'rpc_secret_file = "{tmp_path}/secret"')
+    (tmp_path / "meta/joined.toml").touch()
+    config = from_table(settings(tmp_path), f"{tmp_path}/garage.toml", GlobalFlags())
+
+    def mapped():
+        maps = Path("/proc/self/maps").read_text()
+        return [name for name in names if f"{tmp_path}/{name}\n" in maps]
+
+    async with keys_cached(config):
+        assert mapped() == names
+    assert mapped() == []

@@ -220,6 +220,16 @@ def advance(health: DiskHealth, event: DiskEvent, now_ms: int, reason: str = "")
     return DiskHealth(causes, has_errors or Cause.IO_ERRORS in sets, acknowledged)
 
 
+def with_stopped_store(health: DiskHealth, failure: str, now_ms: int) -> DiskHealth:
+    """Return the health to show for the metadata's disk. While the store takes no writes, the disk
+    has failed for its owner, even if it takes a test write."""
+    if not failure or health.state not in TAKES_WRITES:
+        return health
+    errors = health.causes.get(Cause.IO_ERRORS)
+    since_ms = now_ms if errors is None else errors.since_ms
+    return advance(health, DiskEvent.WRITE_REFUSED, since_ms, "the node needs a restart")
+
+
 def merged(healths: Iterable[DiskHealth]) -> DiskHealth:
     """Return the health of a disk that holds several directories, given that of each.
 

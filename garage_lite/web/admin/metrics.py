@@ -16,7 +16,7 @@ from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.options import MetadataStatus
 from garage_lite.core.health.backups import BackupRecord
-from garage_lite.core.health.disks import DiskState, merged
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ids import NodeId
 from garage_lite.core.metrics import Counter, Histogram, RequestMetrics
@@ -25,6 +25,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
+from garage_lite.web.admin.handlers.disks import as_shown
 from garage_lite.web.admin.prometheus import Exposition, Sample
 from garage_lite.web.admin.protocol.context import AdminContext
 
@@ -386,13 +387,13 @@ def _losses(page: Exposition, context: AdminContext) -> None:
 
 def _disks(page: Exposition, context: AdminContext) -> None:
     groups = [({"path": group[0].path}, group) for group in context.disks.grouped()]
-    healths = [(labels, merged(disk.health for disk in group)) for labels, group in groups]
+    shown = [as_shown(context, each) for each in context.disks.statuses()]
     page.gauges(
         "garage_lite_disk_state",
         "Whether the disk is in this state",
         [
-            (labels | {"state": state.value}, int(health.state is state))
-            for labels, health in healths
+            ({"path": disk.path, "state": state.value}, int(disk.health.state is state))
+            for disk in shown
             for state in DiskState
         ],
     )

@@ -736,6 +736,11 @@ class MetadataStore:
             sstables_without_parity=len(sstables) - len(protected),
         )
 
+    @property
+    def failure(self) -> str:
+        """Why the store takes no writes until it is opened again, or ""."""
+        return self._failed
+
     async def is_alive(self) -> None:
         """Return once the WAL writer thread has finished all previously submitted work, or waits
         for the disk. A restart would not help then, and would end the console and the alerts."""

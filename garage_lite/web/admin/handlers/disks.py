@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from garage_lite.core.disk.monitor import Disk
-from garage_lite.core.health.disks import Cause, DiskEvent, DiskStatus
+from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskStatus, with_stopped_store
 from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
@@ -18,12 +19,18 @@ from garage_lite.web.admin.protocol.operation import changes, reads
 @reads("ListDisks", "node", refresh=False)
 async def list_disks(context: AdminContext, fields: AdminFields) -> Any:
     """List the disks with their states. A disk with both metadata and data is listed once."""
-    node, statuses = context.facts.node, await disk_statuses(context)
+    node = context.facts.node
+    statuses = [as_shown(context, each) for each in await disk_statuses(context)]
     smart = {disk.id: [_smart_json(each) for each in disk.smart] for disk in context.disks}
     return {
         "name": display_name(context, node) or node.hex()[:16],
         "disks": [_disk_json(each) | {"smart": smart.get(each.id, [])} for each in statuses],
     }
+
+
+def as_shown(context: AdminContext, disk: DiskStatus) -> DiskStatus:
+    failure = context.metadata.failure if DiskRole.METADATA in disk.roles else ""
+    return replace(disk, health=with_stopped_store(disk.health, failure, context.clock.now_ms()))
 
 
 @changes("AcknowledgeDisk", "node", password=False, refresh=False)

@@ -53,6 +53,9 @@ async def test_nothing_is_written_where_the_metadata_failed(lone: Lone) -> None:
     (trouble,) = found["troubles"]
     assert trouble["kind"] == "metadata_failed"
     assert trouble["actions"][0]["name"] == "restart"
+    listed = await lone.do("ListDisks", {"node": "self", "body": {}})
+    states = [each["state"] for each in listed["success"][HERE.hex()]["disks"]]
+    assert states == ["failed", "working"]
 
 
 async def test_a_node_that_gets_its_rows_back_is_no_copy(lone: Lone) -> None:
