@@ -134,6 +134,8 @@ class Platform:
     file_system_warnings: tuple[FileSystemWarning, ...] = ()
     survey: DirectorySurvey = field(default_factory=DirectorySurvey)
     """Remembers the data directories that have hung during this start."""
+    card_dir: str | None = None
+    """An appliance's own directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +192,7 @@ async def running_node(
     """
     clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
-        disks = Disks(platform.files, clock)
+        disks = Disks(platform.files, clock, platform.card_dir)
         metadata, replica, state, marks = await _open_store(
             stop, config, platform, disks, log_file_bytes
         )

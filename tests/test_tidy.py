@@ -82,10 +82,11 @@ BANNED_IN_PURE = {
 IO_MODULES: dict[str, tuple[str, ...]] = {
     "aiohttp": ("web", "services", "node", "server.discovery", "server.https", "server.otlp"),
     "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
-    "mmap": ("core.disk.fs.files",),
+    "mmap": ("core.disk.fs.files", "core.optional"),
     "multiprocessing": (),
     "os": (
         "core.optional",
+        "server.cached_keys",
         "services.backup.host",
         "services.export.folder",
         "services.export.tree",
@@ -132,6 +133,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
     "threading": (
+        "cli.shell.connect",
         "appliance.alerts",
         "services.alerts",
         "core.disk.lsm.loop_reads",

@@ -48,6 +48,7 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, 
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
+from garage_lite.core.disk.unsaved_errors import write_errors
 from garage_lite.core.errors import (
     CannotListen,
     ConfigError,
@@ -397,6 +398,7 @@ class Appliance:
         async with self._lock:
             self.disk_watch.stop_waiting()
             if self._running is None and self._files.exists(self._config_path):
+                write_errors(self._files, self._options.directory, {})
                 self._files.rename(self._config_path, f"{self._config_path}.old")
                 await asyncio.to_thread(self._files.sync_directory, self._options.directory)
             self.failure = ""
@@ -485,6 +487,7 @@ class Appliance:
                         self._console_listeners,
                         self._notifier,
                         alerts=self.alerts.dispatcher,
+                        card_dir=self._options.directory,
                     )
                 )
             await self.disk_watch.watch(config.metadata_dir)

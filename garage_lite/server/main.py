@@ -243,6 +243,7 @@ async def serving(
     single_node: bool = False,
     prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
     alerts: Dispatcher | None = None,
+    card_dir: str | None = None,
 ) -> AsyncIterator[Node]:
     """Run a node with all its listeners open. Use this only once per process.
 
@@ -266,7 +267,9 @@ async def serving(
     async with (
         watching_trial() as update_final,
         running_node(
-            config, key, replace(platform, update_final=update_final, survey=survey)
+            config,
+            key,
+            replace(platform, update_final=update_final, survey=survey, card_dir=card_dir),
         ) as node,
     ):
         if is_new:

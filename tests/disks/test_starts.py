@@ -53,12 +53,14 @@ class Box:
         self.first, self.second = (self.files.disk(root / name) for name in ("first", "second"))
 
     @contextlib.asynccontextmanager
-    async def running(self, names=("first", "second"), survey=None, **more):
+    async def running(self, names=("first", "second"), survey=None, card=None, **more):
         listed = [{"path": f"{self.root}/{name}", "capacity": "1G"} for name in names]
         config = from_table(settings(self.root, data_dir=listed, **more), None, GlobalFlags())
         LocalFiles().make_directory(config.metadata_dir)
         survey = survey or DirectorySurvey()
-        platform = Platform(self.files, SystemClock(), SystemEntropy(), survey=survey)
+        platform = Platform(
+            self.files, SystemClock(), SystemEntropy(), survey=survey, card_dir=card
+        )
         async with running_node(config, key_from_seed(b"k" * 32), platform, 256 * KIB) as node:
             self.node, self.store = node, node.storage.blocks.store.files
             allow_freeing(self.store)
@@ -354,9 +356,7 @@ async def test_the_recount_for_a_storage_limit_waits_for_a_missing_disk(box):
         assert await worker.work() != IDLE
 
 
-async def test_failed_metadata_causes_a_limited_number_of_restarts(
-    box, monkeypatch, caplog
-):
+async def test_failed_metadata_causes_a_limited_number_of_restarts(box, monkeypatch, caplog):
     meta, restarted = box.files.disk(box.root / "meta"), []
     monkeypatch.setattr(restarts, "RECHECK_SECONDS", 0.001)
     monkeypatch.setattr(restarts, "RESTARTS_MAX", 1)
@@ -400,3 +400,18 @@ async def test_the_files_that_commands_read_stay_mapped_while_the_node_runs(tmp_
     async with keys_cached(config):
         assert mapped() == names
     assert mapped() == []
+
+
+async def test_a_box_remembers_the_errors_that_left_its_metadata_read_only(box):
+    meta, card = box.files.disk(box.root / "meta"), str(box.root)
+    async with box.running(card=card):
+        meta.is_dead = True
+        with pytest.raises(NodeError):
+            await box.node.state.set("test", b"value")
+        meta.is_dead, meta.is_read_only = False, True
+    meta.recover()
+    async with box.running(card=card):
+        await box.node.disks.examine()
+        (own,) = (each for each in box.node.disks if each.role is DiskRole.METADATA)
+        assert own.state is DiskState.FAILING
+    assert not (box.root / "unsaved-disk-errors").exists()

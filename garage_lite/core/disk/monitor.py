@@ -416,8 +416,9 @@ def stored_healths(stored: bytes | None) -> dict[str, DiskHealth]:
 class Disks:
     """All disks of a node. Create it on the event loop."""
 
-    def __init__(self, files: Files, clock: Clock) -> None:
-        self.files, self.clock = files, clock
+    def __init__(self, files: Files, clock: Clock, card_dir: str | None = None) -> None:
+        """`card_dir` is an appliance's own directory, which stays writable when a disk fails."""
+        self.files, self.clock, self._card_dir = files, clock, card_dir
         self.listeners: list[Callable[[], None]] = []
         """Called on the event loop after the health of a disk has changed."""
         self.by_path: tuple[Disk, ...] = ()
@@ -462,7 +463,7 @@ class Disks:
         except StorageFailed as error:
             log.warning("The states of the disks are forgotten: %s", error.message)
         if (own := self._metadata_disk()) is not None:
-            self._unsaved_errors = read_errors(self.files, own.path)
+            self._unsaved_errors = read_errors(self.files, self._card_dir or own.path)
         for id, evidence in self._unsaved_errors.items():
             health = DiskHealth.unpack(self._stored[id]) if id in self._stored else DiskHealth()
             self._stored[id] = advance(health, DiskEvent.READ_FAILED, *evidence).pack()
@@ -565,13 +566,18 @@ class Disks:
     async def _keep_errors(self, errors: dict[str, Evidence]) -> bool:
         """Return whether the file of `unsaved_errors.py` now holds exactly these errors."""
         own = self._metadata_disk()
-        if errors != self._unsaved_errors and own is not None and own.state in TAKES_WRITES:
-            try:
+        if errors == self._unsaved_errors:
+            return True
+        try:
+            if self._card_dir is not None:
+                await asyncio.to_thread(write_errors, self.files, self._card_dir, errors)
+                self._unsaved_errors = errors
+            elif own is not None and own.state in TAKES_WRITES:
                 async with asyncio.timeout(SLOW_SECONDS):
                     await own.run(write_errors, self.files, own.path, errors)
                 self._unsaved_errors = errors
-            except (OSError, NodeError) as error:
-                log.debug("The errors of the disks are stored later: %r", error)
+        except (OSError, NodeError) as error:
+            log.debug("The errors of the disks are stored later: %r", error)
         return errors == self._unsaved_errors
 
     async def close(self) -> None:

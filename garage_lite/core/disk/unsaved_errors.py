@@ -1,7 +1,8 @@
 """Remembers the I/O errors of disks while the metadata store can't hold their states.
 
 An error on the metadata's own disk stops the store until the node restarts. Without this file, that
-disk would then count as working. These calls block.
+disk would then count as working. An appliance keeps it in its own directory, because the errors may
+leave that disk read-only. These calls block.
 """
 
 from __future__ import annotations
