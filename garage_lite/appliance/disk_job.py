@@ -11,6 +11,7 @@
 
 Every step can be repeated, so the job continues after a power cut. The edit of garage.toml decides
 which metadata counts: before it, a failure discards the copy, and after it nothing is undone.
+Only the owner can decide to go back to the old metadata, if the new disk is lost.
 """
 
 from __future__ import annotations
@@ -27,10 +28,17 @@ from garage_lite.appliance import disk_plan
 from garage_lite.appliance.data_locations import METADATA
 from garage_lite.appliance.settings import SettingsFile
 from garage_lite.core.disk.fs.atomic import make_directory_durably
-from garage_lite.core.disk.moved_metadata import mark_moved, refuse_moved_metadata
+from garage_lite.core.disk.losses import record_loss
+from garage_lite.core.disk.moved_metadata import (
+    MOVED_NAME,
+    mark_moved,
+    moved_to,
+    refuse_moved_metadata,
+)
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import STALL_SECONDS
+from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background, wait_for_event
 from garage_lite.core.text.coded import coded
@@ -40,7 +48,7 @@ from garage_lite.node import METALOG
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, Rollback
 
 log = logging.getLogger(__name__)
 
@@ -90,11 +98,14 @@ class DiskJobRunner:
         self._directory = parent_of(settings.path)
         self._files = JobFiles(host.files, self._directory)
         self._changed, self._lock, self._is_stopping = asyncio.Event(), asyncio.Lock(), False
+        self._is_going_back = False
 
     @property
     def uses_files(self) -> bool:
         """Whether the node must not start."""
-        return self.job is not None and self.job.is_running and self.job.step is DiskStep.PREPARE
+        job = self.job
+        is_copying = job is not None and job.is_running and job.step is DiskStep.PREPARE
+        return is_copying or self._is_going_back
 
     async def load(self) -> None:
         try:
@@ -127,12 +138,12 @@ class DiskJobRunner:
 
         return await _within_deadline(work, old or disk_plan.directories(text)[0])
 
-    async def request(self, plan: DiskPlan, *, is_gone: bool = False, id: str = "") -> DiskJob:
+    async def request(
+        self, plan: DiskPlan, *, is_gone: bool = False, accepts_loss: bool = False, id: str = ""
+    ) -> DiskJob:
         async with self._lock:
             if (self.job is not None and self.job.is_running) or self.is_repairing():
-                raise Conflict(
-                    coded("replace.busy", "Another disk job or a repair is running. Wait for it.")
-                )
+                raise _busy()
             text = await asyncio.to_thread(self._settings.read)
             if plan.target:  # After a restart, it shows that the new disk is mounted.
                 create = partial(make_directory_durably, self._host.files, plan.target)
@@ -140,9 +151,17 @@ class DiskJobRunner:
             changes = await asyncio.to_thread(disk_plan.changes_to_begin, self._host, text, plan)
             job = DiskJob(plan, DiskStep.PREPARE if changes else DiskStep.EMPTY, id=id)
             job.is_gone, job.unmarked = is_gone, self._unmarked(plan)
+            job.accepts_loss = accepts_loss
+            if (
+                (last := self.job)
+                and last.rollback
+                and last.plan.data == plan.data
+                and not plan.metadata
+            ):
+                job.rollback, job.lost = last.rollback, last.lost  # It continues that job.
             await self._files.save(JOB_NAME, job.pack())
             self.job = job
-        log.info("The node is giving up the disk of %s", plan.disk)
+        log.info("%s the disk of %s", plan.verb, plan.disk)
         self._changed.set()
         return job
 
@@ -156,6 +175,48 @@ class DiskJobRunner:
             self.job.is_canceled = True
             await self._save(self.job)
             self._changed.set()
+
+    async def go_back(self) -> None:
+        """Every step can be repeated, and the offer stays until the last one is done."""
+        async with self._lock:
+            if self.is_repairing() or self.uses_files:
+                raise _busy()
+            if (job := self.job) is None or (rollback := job.rollback) is None:
+                raise Conflict(coded("replace.no_rollback", "There is no old disk to go back to."))
+            self._is_going_back = True
+            try:
+                is_down = await self._node.call_node("GetDiskJobs", {}) is None
+                if not (is_down and await self._node.stop_for_job()):
+                    raise Conflict(
+                        coded(
+                            "replace.running",
+                            "The node runs on the new disk. If that disk has failed, unplug it"
+                            " and restart the box first.",
+                        )
+                    )
+                await self._roll_back(job, rollback)
+            finally:
+                self._is_going_back = False
+                await self._node.resume()
+
+    async def _roll_back(self, job: DiskJob, rollback: Rollback) -> None:
+        host, old, new = self._host, rollback.metadata, rollback.new_metadata
+        await _within_deadline(partial(_record_older_metadata, host, rollback), old)
+        job.state, job.failure, job.is_seen = JobState.CANCELED, "", False
+        await self._files.save(JOB_NAME, job.pack())
+        self._changed.set()
+
+        def unmark() -> None:
+            if host.files.exists(f"{old}/{MOVED_NAME}"):
+                host.files.remove(f"{old}/{MOVED_NAME}")
+                host.files.sync_directory(old)
+
+        job.unmarked.pop(old, None)
+        await _within_deadline(unmark, old)
+        await self._settings.change(lambda text: disk_plan.with_changes(text, rollback.settings))
+        job.rollback, job.has_gone_back, job.unmarked[new] = None, True, old
+        await self._save(job)
+        log.warning("The node has gone back to the metadata in %s", old)
 
     async def dismiss(self) -> None:
         if self.job is not None and not self.job.is_running:
@@ -201,12 +262,23 @@ class DiskJobRunner:
     async def _take_request(self) -> None:
         """The command has made the plan, and finds its `id` in the job if that has begun."""
         asked = await self._files.read(REQUEST_NAME)
-        if "plan" not in asked:
+        if asked.get("go_back") and (last := self.job) is not None:
+            try:
+                await self.go_back()
+            except _ERRORS as error:
+                last.refusal = _text(error)
+                await self._save(last)
+        elif "plan" not in asked:
             await self.cancel()
         elif self.job is None or self.job.id != asked["id"]:
             plan = DiskPlan(**asked["plan"])
             try:
-                await self.request(plan, is_gone=asked["is_gone"], id=asked["id"])
+                await self.request(
+                    plan,
+                    is_gone=asked["is_gone"],
+                    accepts_loss=asked.get("accepts_loss", False),
+                    id=asked["id"],
+                )
             except _ERRORS as error:
                 if self.job is not None and self.job.is_running:
                     raise
@@ -275,7 +347,8 @@ class DiskJobRunner:
         host, plan, text = self._host, job.plan, await asyncio.to_thread(self._settings.read)
         if not await _in_thread(partial(disk_plan.changes_to_begin, host, text, plan)):
             return
-        copy = MetadataCopy(host, plan, [each.path for each in disk_plan.directories(text)[1]])
+        data = [each.path for each in disk_plan.directories(text)[1]]
+        copy = MetadataCopy(host, plan, data, accepts_loss=job.accepts_loss)
 
         def report(percent: int) -> None:
             self._check_canceled(job)
@@ -284,6 +357,7 @@ class DiskJobRunner:
         def make_copy() -> bool:
             with copy.lock():
                 job.unreadable = copy.run(report)[:_NAMED_MAX]
+                job.lost = copy.lost[:_NAMED_MAX]
                 return copy.commit()
 
         def edit(text: str) -> str:
@@ -293,6 +367,9 @@ class DiskJobRunner:
             await self._wait_for_disks(job)
             if not await _in_thread(make_copy):
                 job.unmarked[plan.metadata] = plan.new_metadata
+            if plan.metadata:
+                before = await _in_thread(partial(disk_plan.changes_to_undo, host, text, plan))
+                job.rollback = Rollback(plan.metadata, plan.new_metadata, before)
             await self._save(job)
             await self._settings.change(edit)
         except Exception:
@@ -300,7 +377,7 @@ class DiskJobRunner:
             if not await _in_thread(partial(disk_plan.changes_to_begin, host, now, plan)):
                 return  # The new file is in place, although its directory could not be synced.
             job.unmarked.pop(plan.metadata, None)
-            job.unreadable = []
+            job.unreadable, job.lost, job.rollback = [], [], None
             with contextlib.suppress(OSError):  # The disk may be gone. The next copy removes it.
                 await _in_thread(copy.discard)
             raise
@@ -320,7 +397,7 @@ class DiskJobRunner:
 
     async def _empty(self, job: DiskJob) -> None:
         """Follow the node's own job, which continues by itself after a restart."""
-        while True:
+        while job.is_running:  # `go_back` ends it.
             answer = await self._node.call_node("GetDiskJobs", {})
             if answer is None:
                 if not job.is_emptying:  # Otherwise the node must cancel its own job first.
@@ -328,6 +405,7 @@ class DiskJobRunner:
             elif not job.plan.data or await self._follow_node(job, answer["jobs"]):
                 return
             await self._pause()
+        raise _Canceled
 
     async def _follow_node(self, job: DiskJob, reports: list[dict[str, Any]]) -> bool:
         """Start or cancel the node's job as necessary. Return whether it has finished."""
@@ -371,8 +449,10 @@ class DiskJobRunner:
             lambda text: disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
         )
         await self._mark(plan.metadata)
-        while await self._node.call_node("GetDiskJobs", {}) is None:  # It knows the backups.
-            await self._pause()
+        while job.is_running and await self._node.call_node("GetDiskJobs", {}) is None:
+            await self._pause()  # The node knows the backups.
+        if not job.is_running:
+            raise _Canceled
         job.backups = [path for path in self._node.backup_folders() if is_within(path, plan.disk)]
         try:
             mount = plan.disk if plan.is_whole_disk and not job.backups else ""
@@ -388,6 +468,33 @@ def check_plan(host: Host, text: str, plan: DiskPlan) -> None:
         refuse_moved_metadata(host.files, plan.metadata)
     text = disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
     disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
+
+
+def _record_older_metadata(host: Host, rollback: Rollback) -> None:
+    """Make a single node report the missing changes, and a cluster member recover them."""
+    files, old = host.files, rollback.metadata
+    if moved_to(files, old) in (None, "?", rollback.new_metadata) and files.exists(
+        f"{old}/{METALOG}"
+    ):
+        detail = f"the node went back from {rollback.new_metadata} to {old}"
+        try:
+            return record_loss(
+                files, old, Loss(LossKind.OLDER_METADATA, host.clock.now_ms(), (detail,))
+            )
+        except OSError as error:
+            log.warning("%s can't be written to: %s", old, error)
+    raise DataDirError(
+        coded(
+            "replace.no_old_metadata",
+            "The old metadata is not at {path}, or its disk is not writable. Connect and mount the"
+            " old disk, and try again.",
+            path=old,
+        )
+    )
+
+
+def _busy() -> Conflict:
+    return Conflict(coded("replace.busy", "Another disk job or a repair is running. Wait for it."))
 
 
 def _text(error: Exception) -> str:

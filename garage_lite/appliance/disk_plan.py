@@ -19,6 +19,7 @@ from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.disk.block.directories import is_unused
 from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.moved_metadata import UNFINISHED_NAME, moved_to, refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.text.coded import coded
@@ -51,11 +52,14 @@ def describe_disk(
     """
     metadata, listed = directories(text)
     data = _old_data(host, old or metadata, metadata, [each.path for each in listed])
-    staying = [*(each.path for each in listed if each.path != data), source, target or source]
+    staying = [each.path for each in listed if each.path != data] + ([target] if target else [])
     disk, is_whole = _extent(host, data or metadata, staying)
+    if not is_whole and not is_within(host.resolve(metadata), host.resolve(old or metadata)):
+        # A folder with garage.toml stays in use, unless the user has named it.
+        disk, _ = _extent(host, data or metadata, [*staying, source])
 
     def is_on_disk(path: str) -> bool:
-        return is_within(host.resolve(path), disk) and _same_device(host, path, disk)
+        return is_within(host.resolve(path), disk) and same_device(host, path, disk)
 
     has_metadata = not data or is_on_disk(metadata)
     moves = not data or (has_metadata and not keep_metadata)
@@ -78,7 +82,7 @@ def describe_disk(
             for section, name, path in named
             if is_on_disk(path) and not is_within(path, metadata)
         },
-        is_whole_disk=is_whole and not keep_metadata,
+        is_whole_disk=is_whole and not (keep_metadata or is_on_disk(source)),
         is_missing=bool(data) and not host.files.exists(f"{data}/{MARKER_NAME}"),
     )
 
@@ -118,7 +122,7 @@ def _old_data(host: Host, old: str, metadata: str, listed: Sequence[str]) -> str
     if not found and wanted != "/":
         found = [path for path in listed if is_within(real[path], wanted)]
     if not found and wanted != "/" and is_within(host.resolve(metadata), wanted):
-        found = [path for path in listed if _same_device(host, path, metadata)]
+        found = [path for path in listed if same_device(host, path, metadata)]
         beside = [path for path in found if parent_of(path) == parent_of(metadata)]
         disk = _extent(host, metadata, ())[0]
         found = beside or [path for path in found if is_within(real[path], disk)] or [""]
@@ -153,6 +157,7 @@ def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
         )
     if files.exists(f"{target}/{MARKER_NAME}") or not is_unused(files, target):
         raise _occupied(target)
+    require_mounted(files, target)
     return target
 
 
@@ -181,7 +186,7 @@ def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bo
     return real, False
 
 
-def _same_device(host: Host, first: str, second: str) -> bool:
+def same_device(host: Host, first: str, second: str) -> bool:
     one, other = (host.files.device(nearest_existing(host.files, p)) for p in (first, second))
     return one == other
 
@@ -192,7 +197,7 @@ def _free_bytes(host: Host, path: str) -> int:
 
 def _metadata_beside(host: Host, data: str) -> str:
     """A data directory with a name of its own may be a mount point, so it gets a subfolder."""
-    is_beside = data.endswith(f"/{DATA}") and _same_device(host, data, parent_of(data))
+    is_beside = data.endswith(f"/{DATA}") and same_device(host, data, parent_of(data))
     return f"{parent_of(data) if is_beside else data}/{METADATA}"
 
 
@@ -277,6 +282,13 @@ def changes_to_begin(host: Host, text: str, plan: DiskPlan) -> list[Change]:
         elif path in plan.others:
             found.append((section, name, plan.others[path]))
     return found
+
+
+def changes_to_undo(host: Host, text: str, plan: DiskPlan) -> list[Change]:
+    """Return the present values of the settings that the whole job changes."""
+    settings = read_settings(text)
+    names = {change[:2] for change in changes_to_begin(host, text, plan)} | {("", "data_dir")}
+    return [(s, name, (settings[s] if s else settings)[name]) for s, name in sorted(names)]
 
 
 def changes_to_end(host: Host, text: str, plan: DiskPlan) -> list[Change]:

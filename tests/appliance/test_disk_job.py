@@ -9,11 +9,17 @@ import pytest
 
 from garage_lite.appliance.config_edit import with_setting
 from garage_lite.appliance.data_locations import describe_location
+from garage_lite.appliance.disk_plan import plan_disk
+from garage_lite.cli.remote import disk_checks, disk_jobs
+from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.config.secret_files import write_secret
 from garage_lite.core.block.markers import MARKER_NAME
+from garage_lite.core.disk.losses import read_losses
 from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.losses import LossKind
 from garage_lite.server.volumes import require_metadata
+from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.web.console.state.disk_job import DiskStep
 from garage_lite.web.server_messages import translate_message
 from tests.appliance.failing_box import Box, contents, fail
@@ -22,6 +28,7 @@ from tests.appliance.failing_box import Box, contents, fail
 @pytest.fixture
 def box(tmp_path, monkeypatch):
     monkeypatch.setattr("garage_lite.appliance.disk_job.POLL_SECONDS", 0.001)
+    monkeypatch.setattr("garage_lite.appliance.metadata_copy.pause", bool)
     return Box(tmp_path)
 
 
@@ -220,6 +227,76 @@ async def test_unsuitable_requests_are_refused(box, tmp_path) -> None:
     box.old_disk.is_gone = True
     with pytest.raises(GarageLiteError, match="metadata is not at"):
         await box.jobs.describe("")
+
+
+async def test_unreadable_metadata_changes_nothing_until_the_loss_is_accepted(box) -> None:
+    before, path = contents(box.old), f"{box.old}/meta/https/settings.json"
+    box.old_disk.bad_bytes.add((path, 0))
+    await box.jobs.request(await box.jobs.plan("", str(box.new)))
+    job = await box.run(lambda: box.starts)
+    assert job.needs_consent and path in job.failure
+    check_unchanged(box, before)
+    await box.jobs.request(job.plan, accepts_loss=True)
+    job = await box.run()
+    assert job.state == "finished" and job.lost == [path]
+
+
+@pytest.mark.parametrize("is_canceled", [False, True])
+async def test_the_owner_goes_back_when_the_new_disk_is_lost(box, is_canceled) -> None:
+    before, box.outcome = box.loaded(), "running"
+    await box.jobs.request(await box.jobs.plan("", str(box.new)))
+    await box.run(lambda: box.jobs.job.is_emptying)
+    with pytest.raises(GarageLiteError, match="runs on the new disk"):
+        await box.jobs.go_back()
+    box.new_disk.is_gone = box.old_disk.is_gone = True
+    box.is_up = box.can_start = False
+    box.boot()
+    await box.jobs.load()
+    if is_canceled:
+        await box.jobs.cancel()
+    async with box.jobs.running():
+        with pytest.raises(GarageLiteError, match="Connect and mount"):
+            await box.jobs.go_back()
+        box.old_disk.is_gone, box.can_start = False, True
+        await box.jobs.go_back()
+    assert box.loaded() == before and box.starts[-1] == box.paths() and not box.released
+    require_metadata(box.files, before)
+    (loss,) = read_losses(box.files, before.metadata_dir)
+    assert loss.kind is LossKind.OLDER_METADATA and not loss.is_final  # Peers may restore it.
+    assert box.jobs.job.has_gone_back and not box.jobs.job.can_go_back
+    box.new_disk.recover()
+    await box.jobs.mark_old_metadata(str(box.new))
+    assert (box.new / "meta" / MOVED_NAME).exists()
+
+
+def test_the_command_refuses_a_folder_that_is_not_on_a_new_disk(box, monkeypatch) -> None:
+    def check(folder):
+        folder.mkdir(exist_ok=True)
+        text = box.config.read_text()
+        plan = plan_disk(box.host, text, str(box.config), str(box.old), str(folder))
+        disk_checks.check_target(box.host, text, plan)
+
+    check(box.new)
+    (box.new / ROOT).touch()
+    for folder, why in ((box.new, "backup"), (box.old.parent / "sub", "same file system")):
+        with pytest.raises(CommandFailed, match=why):
+            check(folder)
+    monkeypatch.setattr(box.host, "mount_point", lambda _: "/")
+    with pytest.raises(CommandFailed, match="system disk"):
+        check(box.root / "not mounted")
+
+
+def test_the_outcome_names_a_loss_and_a_configuration_on_the_old_disk(box, capsys) -> None:
+    source, data, new = f"{box.old}/garage.toml", f"{box.old}/data", str(box.new)
+    plan = plan_disk(box.host, box.config.read_text(), source, data, new)
+    assert plan.metadata and not plan.is_whole_disk
+    disk_checks.note_loss(box.host, new, data, ["log-1"])
+    report = {"path": data, "state": "finished", "stillUsed": [], "canUnplug": True, "gone": False}
+    report |= dict.fromkeys(("bytesDone", "unreadableBlocks", "lostFileCount"), 0)
+    disk_jobs.print_job(job := disk_checks.LocalFacts(box.host, source, new).amend(report))
+    said = capsys.readouterr().out
+    assert source in said and "log-1" in said and "can be unplugged" not in said
+    assert disk_jobs.exit_code(job) == 1
 
 
 def test_a_list_of_several_lines_is_replaced() -> None:

@@ -7,10 +7,12 @@ import random
 import pytest
 
 from garage_lite.appliance.metadata_copy import MetadataCopy
+from garage_lite.core.block.markers import MARKER_NAME, marker_text
 from garage_lite.core.disk.high_water import Mark, write_mark
 from garage_lite.core.disk.losses import read_losses
 from garage_lite.core.disk.lsm.options import MetadataOptions
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.lsm.wal import PAGE_BYTES
 from garage_lite.web.console.state.disk_job import DiskPlan
@@ -31,9 +33,11 @@ async def open_store(box, folder):
 
 
 @pytest.fixture
-async def box(tmp_path):
+async def box(tmp_path, monkeypatch):
     """A node that has crashed: nothing but its WAL shows how far it got."""
     box = Box(tmp_path)
+    monkeypatch.setattr("garage_lite.appliance.metadata_copy.pause", lambda _: box.on_pause())
+    box.on_pause = bool
     store = await open_store(box, box.old)
     await store.commit(list(FLUSHED.items()))
     await store.flush()
@@ -51,12 +55,13 @@ def spoil(box, pattern, pages):
     box.old_disk.bad_bytes |= {(str(path), page * PAGE_BYTES) for page in pages}
 
 
-async def copy(box):
+async def copy(box, accepts_loss=False):
     """Return the rows that the copy has, its recorded losses, and whether it shows damage."""
     plan = DiskPlan(str(box.old), metadata=f"{box.old}/meta", new_metadata=f"{box.new}/meta")
-    copying = MetadataCopy(box.host, plan, [])
+    copying = MetadataCopy(box.host, plan, [f"{box.old}/data"], accepts_loss=accepts_loss)
     box.unreadable = copying.run(lambda percent: None)
     copying.commit()
+    assert bool(copying.lost) == accepts_loss
     kinds = {loss.kind for loss in read_losses(box.files, plan.new_metadata)}
     if LossKind.DAMAGED_METADATA in kinds:
         return None, kinds
@@ -65,6 +70,12 @@ async def copy(box):
     kinds |= {LossKind.DAMAGED_WAL} if store.recorded_damage else set()
     await store.close()
     return rows, kinds
+
+
+async def copy_with_consent(box):
+    with pytest.raises(DataDirError, match="neither read nor repaired"):
+        await copy(box)
+    return await copy(box, accepts_loss=True)
 
 
 @pytest.mark.parametrize(
@@ -84,13 +95,13 @@ async def test_redundancy_makes_up_for_a_bad_sector(box, pattern, page) -> None:
 
 async def test_rows_that_parity_cannot_restore_are_a_loss_at_once(box) -> None:
     spoil(box, "metalog/segment-*", range(2, 22))
-    assert await copy(box) == (None, {LossKind.DAMAGED_METADATA})
+    assert await copy_with_consent(box) == (None, {LossKind.DAMAGED_METADATA})
 
 
 @pytest.mark.parametrize("pages", [[FIRST + 1], [FIRST + 2], range(FIRST, FIRST + 3)])
 async def test_zeros_do_not_hide_lost_records(box, pages) -> None:
     spoil(box, "metalog/log-*", pages)
-    rows, kinds = await copy(box)
+    rows, kinds = await copy_with_consent(box)
     assert len(rows) == len(FLUSHED | LOGGED) - len(pages) and kinds == {LossKind.DAMAGED_WAL}
 
 
@@ -102,15 +113,28 @@ async def test_a_bad_sector_behind_the_last_record_of_a_clean_stop_is_no_loss(bo
 
 async def test_a_sector_that_can_be_read_at_a_later_attempt_is_copied(box) -> None:
     spoil(box, "metalog/log-*", [FIRST + 2])
-    is_bad, attempts = box.old_disk.is_bad, iter([True, True, False])
-    box.old_disk.is_bad = lambda *place: is_bad(*place) and next(attempts)
+    box.on_pause = box.old_disk.bad_bytes.clear
     assert await copy(box) == (FLUSHED | LOGGED, set()) and not box.unreadable
+
+
+async def test_a_copy_that_does_not_know_the_data_directory_is_never_used(box) -> None:
+    (box.old / "data" / MARKER_NAME).write_text(marker_text(bytes(16), ""))
+    spoil(box, "metalog/log-*", [FIRST])
+    with pytest.raises(DataDirError, match="would not start"):
+        await copy(box, accepts_loss=True)
+
+
+async def test_a_copy_that_does_not_open_needs_consent(box) -> None:
+    spoil(box, "metalog/manifest", [0])
+    spoil(box, "metalog/manifest.copy", [0])
+    with pytest.raises(DataDirError, match="manifest"):
+        await copy(box)
 
 
 async def test_unreadable_keys_do_not_keep_a_single_node_from_starting(box) -> None:
     (box.old / "meta/node_key").write_bytes(b"k" * 64)
     spoil(box, "node_key", [0])
     spoil(box, "rpc_secret", [0])
-    await copy(box)
+    await copy_with_consent(box)
     assert len(box.unreadable) == 2 and not (box.new / "meta/node_key").exists()
     assert len(bytes.fromhex((box.new / "meta/rpc_secret").read_text())) == 32

@@ -166,6 +166,7 @@ PLAN = {"disk": "/srv/old", "data": "/srv/old/data", "target": "/srv/new/data", 
 JOB = {
     "plan": PLAN | {"new_metadata": "/srv/new/meta"}, "step": "empty", "state": "running",
     "unreadable": ["/srv/new/meta/metalog/log-7"], "unmarked": {"/m": "/srv/new/meta"},
+    "lost": ["/m/metalog/log-7"],
     "report": REPORT | {"state": "running", "phase": "copying", "error": None},
 }  # fmt: skip
 

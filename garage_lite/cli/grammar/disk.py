@@ -11,6 +11,7 @@ _JOB_OPTIONS: Final = (
     flag("--yes", "Confirm --gone"),
     flag("--no-wait", "Return once the job has started"),
     flag("--keep-metadata", "Move only the data, even if the disk also holds the metadata"),
+    flag("--accept-loss", "Go on even if parts of the metadata can be neither read nor repaired"),
 )
 
 COMMANDS: Final = (
@@ -34,6 +35,7 @@ COMMANDS: Final = (
         Positional("OLD", DISK.about, kind="file"),
         Positional("NEW", "An existing folder on the new disk", kind="file"),
         *_JOB_OPTIONS,
+        flag("--force", "Use NEW even if it is on the system disk, the old disk or a backup disk"),
         run="remote.disk_replace:replace",
     ),
     command(
@@ -49,6 +51,8 @@ COMMANDS: Final = (
         "disk cancel",
         "Stop emptying a disk, and use it again",
         DISK,
+        flag("--go-back", "The new disk of a box is lost: use the old disk's metadata again"),
+        flag("--yes", "Confirm --go-back"),
         ON_NODE,
         run="remote.disk_replace:cancel",
     ),

@@ -27,4 +27,5 @@ disks          `disk list` and `disk acknowledge`
 disk_jobs      starts and follows the node's job that empties a disk
 disk_replace   `disk replace` and `disk remove`, with the steps that change this machine's files
 disk_appliance hands those commands to an appliance
+disk_checks    what those commands check on the node's machine
 """

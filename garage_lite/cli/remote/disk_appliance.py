@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -30,6 +31,9 @@ from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
 
 _PAUSE_SECONDS: Final = 0.25
 _ANSWER_POLLS: Final = 240
+LOSS_HINT: Final = (
+    "If the errors stay, add --accept-loss to go on without those parts. Files may then be lost."
+)
 
 
 def _directory(source: str) -> str:
@@ -75,7 +79,8 @@ def request(context: Context, host: Host, source: str, text: str, plan: DiskPlan
     check_plan(host, text, plan)
     create_directories(host, plan, _directory(source))
     id = host.entropy.token(8).hex()
-    _send(source, {"plan": asdict(plan), "is_gone": context.values["gone"], "id": id})
+    consent = {"is_gone": context.values["gone"], "accepts_loss": context.values["accept_loss"]}
+    _send(source, {"plan": asdict(plan), "id": id, **consent})
     if (job := _load(source)) is None or job.id != id:
         raise CommandFailed("The appliance has not accepted the job. Its log says why.")
     if context.values["no_wait"] and job.is_running:
@@ -109,13 +114,44 @@ def _send(source: str, asked: dict[str, Any]) -> None:
             host.files.remove(path)
 
 
-def cancel(source: str, disk: str) -> bool:
+def cancel(context: Context, source: str, disk: str) -> bool:
     """Return False unless the appliance has a job on this disk."""
-    if running_job(source, disk) is None:
+    if (job := running_job(source, disk)) is None:
+        if (job := _load(source)) is not None:
+            _offer_going_back(context, job)
         return False
     _send(source, {})
     print("The job is being canceled. `garage-lite disk status` shows the outcome.")
+    _offer_going_back(context, job)
     return True
+
+
+def _offer_going_back(context: Context, job: DiskJob) -> None:
+    if job.can_go_back and asyncio.run(node_reports(context)) is None:
+        command = shlex.join(["garage-lite", "disk", "cancel", job.plan.disk, "--go-back"])
+        print(printable(f"The node does not run. If its new disk is lost, run `{command}`."))
+
+
+def go_back(context: Context, source: str | None, disk: str) -> None:
+    job = None if source is None else _load(source)
+    if source is None or job is None or job.rollback is None:
+        raise CommandFailed(
+            "No box on this machine has an old disk to go back to. For `garage-lite server`, the"
+            " manual's page Disks has the steps."
+        )
+    old = job.rollback.metadata
+    if not any(path and is_within(path, disk) for path in (old, job.plan.data)):
+        raise CommandFailed(f"The old disk is {job.plan.disk}.")
+    if not context.values["yes"]:
+        raise CommandFailed(
+            f"This starts the node on the metadata in {old}, as it was before the move. Every"
+            " change made since then is lost, unless other nodes have it: new files are missing,"
+            " and deleted files and keys can return. Nothing was changed. Add --yes to go on."
+        )
+    _send(source, {"go_back": True})
+    if (job := _load(source)) is None or not job.has_gone_back:
+        raise CommandFailed((job and job.refusal) or "The appliance's log says why this failed.")
+    _print_outcome(job)
 
 
 async def node_reports(context: Context) -> list[disk_jobs.DiskJob] | None:
@@ -153,7 +189,8 @@ def follow_job(context: Context, source: str, job: DiskJob) -> int:
     )
     job = asyncio.run(followed)
     _print_outcome(job)
-    return int(job.state is not JobState.FINISHED or bool((job.report or {}).get("lostFileCount")))
+    has_lost = job.lost or (job.report or {}).get("lostFileCount")
+    return int(job.state is not JobState.FINISHED or bool(has_lost))
 
 
 def print_status(context: Context, source: str) -> bool:
@@ -162,9 +199,10 @@ def print_status(context: Context, source: str) -> bool:
         return False
     if job.is_running:
         job = asyncio.run(_with_progress(context, source))
-        print(printable(f"Giving up {job.plan.disk}: {_progress(job)}"))
+        print(printable(f"{job.plan.verb} {job.plan.disk}: {_progress(job)}"))
     else:
         _print_outcome(job)
+    _offer_going_back(context, job)
     for report in asyncio.run(node_reports(context)) or ():
         if report["ended"] is None and not (job.is_running and report["path"] == job.plan.data):
             disk_jobs.print_job(report)
@@ -185,31 +223,40 @@ def _progress(job: DiskJob) -> str:
 
 def _print_outcome(job: DiskJob) -> None:
     plan, lines = job.plan, []
+    if job.has_gone_back:
+        print(printable(f"The node has gone back to {plan.disk}, as it was before the move."))
+        print("`garage-lite troubles` says whether later changes are missing.")
+        return
     if plan.metadata and job.step is not DiskStep.PREPARE:
         print(printable(f"The metadata is now in {plan.new_metadata}."))
-        print_warnings(job.unreadable, [old for old in job.unmarked if old == plan.metadata])
+        unmarked = [old for old in job.unmarked if old == plan.metadata]
+        print_warnings(job.unreadable, job.lost, unmarked)
+    elif job.lost:
+        print_warnings([], job.lost, [])
     if job.state is not JobState.FINISHED:
         why = f"failed: {job.failure.rstrip('.')}" if job.failure else "was canceled"
         lines = [f"The job {why}. The node keeps using {plan.disk}."]
+        lines += [LOSS_HINT] if job.needs_consent else []
     else:
         if job.report is None:
             print(printable(f"The node no longer uses {plan.disk}."))
         else:
             disk_jobs.print_job(job.report | {"stillUsed": [], "canUnplug": False})
         lines += [f"Do not unplug the disk yet: it holds the backup in {p}." for p in job.backups]
-        if plan.is_whole_disk and not (job.backups or job.is_gone):
+        if plan.is_whole_disk and not (job.backups or job.is_gone or job.lost):
             first = "" if job.is_unmounted else f" once you have unmounted {plan.disk}"
             lines.append(f"The disk can be unplugged{first}. Its old data is still on it.")
     for line in lines:
         print(printable(line))
 
 
-def print_warnings(unreadable: Sequence[str], unmarked: Sequence[str]) -> None:
-    if unreadable:
-        print("The old disk could not read parts of these files. The node repairs what it can,")
-        print("and `garage-lite troubles` reports what is lost:")
-        for path in unreadable:
-            print(f"  {printable(path)}")
+def print_warnings(unreadable: Sequence[str], lost: list[str], unmarked: Sequence[str]) -> None:
+    if lost:
+        for line in disk_jobs.loss_lines(lost):
+            print(printable(line))
+    elif unreadable:
+        print("The old disk could not read parts of the metadata, but they were not needed or")
+        print("could be repaired.")
     for path in unmarked:
         print(
             f"{printable(path)} is out of date now, but its disk is not writable, so it could not"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -11,11 +12,14 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 
 DiskJob = dict[str, Any]
+Amend = Callable[[DiskJob], DiskJob]
+"""Adds to a report what only the node's machine knows, such as `lostMetadata`."""
 
 _REMEDIES: Final = {
     "metadata": "the metadata in {}. Run `garage-lite disk remove` for that on its machine",
     "data": "the data directory {}. Remove that too",
     "backup": "the backup in {}. Choose another destination",
+    "config": "{}. Move that file, and start the node with its new path",
 }
 
 
@@ -39,7 +43,7 @@ async def remove(context: Context, api: Api) -> int:
     return await follow_job(api, job, values["node"])
 
 
-async def follow_job(api: Api, job: DiskJob, node: str | None) -> int:
+async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = dict) -> int:
     """Wait for the end of a job, print its outcome and return the exit code."""
 
     async def refresh(last: DiskJob) -> DiskJob:
@@ -57,8 +61,12 @@ async def follow_job(api: Api, job: DiskJob, node: str | None) -> int:
         interrupted="The job continues on the node. `garage-lite disk cancel` stops it.",
         unreachable="{}. The job continues when the node runs. See `garage-lite disk status`.",
     )
-    print_job(job)
-    return int(job["state"] != "finished" or bool(job["lostFileCount"]))
+    print_job(job := amend(job))
+    return exit_code(job)
+
+
+def exit_code(job: DiskJob) -> int:
+    return int(job["state"] != "finished" or bool(job["lostFileCount"] or job.get("lostMetadata")))
 
 
 async def cancel(context: Context, api: Api) -> int:
@@ -68,10 +76,10 @@ async def cancel(context: Context, api: Api) -> int:
     return 0
 
 
-async def status(context: Context, api: Api) -> int:
+async def status(context: Context, api: Api, amend: Amend = dict) -> int:
     jobs = (await api.on_node("GetDiskJobs", node=context.values["node"]))["jobs"]
     for job in jobs:
-        print_job(job)
+        print_job(amend(job))
     if not jobs:
         print("No disk is being emptied.")
     return 0
@@ -95,6 +103,14 @@ def print_job(job: DiskJob) -> None:
         print(printable(line))
 
 
+def loss_lines(paths: list[str]) -> list[str]:
+    return [
+        "Parts of this metadata could not be read when it was moved, so files may be lost:",
+        *(f"  {path}" for path in paths),
+        "`garage-lite troubles` reports what is missing. Keep the old disk, and do not erase it.",
+    ]
+
+
 def _outcome(job: DiskJob) -> list[str]:
     path = job["path"]
     if _is_running(job):
@@ -113,6 +129,8 @@ def _outcome(job: DiskJob) -> list[str]:
     for each in job["stillUsed"]:
         remedy = _REMEDIES[each["role"]].format(each["path"])
         lines.append(f"Do not unplug the disk yet: it also holds {remedy}.")
-    if job["canUnplug"] and not job["gone"]:
+    if job.get("lostMetadata"):
+        lines += loss_lines(job["lostMetadata"])
+    elif job["canUnplug"] and not job["gone"]:
         lines.append("The disk can be unplugged. Its old data is still on it.")
     return lines

@@ -15,7 +15,7 @@ from functools import partial
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.config_edit import setting_line
-from garage_lite.cli.remote import disk_appliance, disk_jobs
+from garage_lite.cli.remote import disk_appliance, disk_checks, disk_jobs
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.run import with_node
@@ -64,17 +64,29 @@ def remove(context: Context) -> int:
 
 def cancel(context: Context) -> int:
     if (source := _config_file(context)) is not None:
-        context.values["disk"] = path = _path_of(context, context.values["disk"])
-        if disk_appliance.cancel(source, path):
-            return 0
+        context.values["disk"] = _path_of(context, context.values["disk"])
+    if context.values["go_back"]:
+        disk_appliance.go_back(context, source, context.values["disk"])
+        return 0
+    if source is not None and disk_appliance.cancel(context, source, context.values["disk"]):
+        return 0
     return int(asyncio.run(with_node(disk_jobs.cancel, context)))
 
 
 def status(context: Context) -> int:
     source = _config_file(context)
-    if source is not None and disk_appliance.print_status(context, source):
+    if source is None:
+        return int(asyncio.run(with_node(disk_jobs.status, context)))
+    if disk_appliance.print_status(context, source):
         return 0
-    return int(asyncio.run(with_node(disk_jobs.status, context)))
+    facts = _local_facts(source)
+    asyncio.run(with_node(partial(disk_jobs.status, amend=facts.amend), context))
+    facts.print_rest()
+    return 0
+
+
+def _local_facts(source: str) -> disk_checks.LocalFacts:
+    return disk_checks.LocalFacts(Host(), source, disk_plan.directories(_read(source))[0])
 
 
 def _config_file(context: Context) -> str | None:
@@ -113,7 +125,7 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
     old = _path_of(context, old)
     if (job := disk_appliance.running_job(source, old)) is not None and not values["gone"]:
         return disk_appliance.follow_job(context, source, job)
-    if job is None and (code := _repeat_outcome(context, text, old)) is not None:
+    if job is None and (code := _repeat_outcome(context, source, text, old)) is not None:
         return code
     with explaining():
         plan = disk_plan.plan_disk(
@@ -127,6 +139,8 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
         if job is not None:  # The owner gives up a disk that has failed during the job.
             asyncio.run(with_node(partial(_start, plan), context))
             return disk_appliance.follow_job(context, source, job)
+        if not values.get("force", True):  # `disk remove` uses no new disk.
+            disk_checks.check_target(host, text, plan)
         if disk_appliance.is_running(source, disk_plan.directories(text)[0]):
             return disk_appliance.request(context, host, source, text, plan)
         if changes := disk_plan.changes_to_begin(host, text, plan):
@@ -134,7 +148,7 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
     return int(asyncio.run(with_node(partial(_empty, source, plan), context)))
 
 
-def _repeat_outcome(context: Context, text: str, old: str) -> int | None:
+def _repeat_outcome(context: Context, source: str, text: str, old: str) -> int | None:
     """If an earlier run has taken the disk out of garage.toml, print its outcome, and return
     the exit code."""
     metadata, listed = disk_plan.directories(text)
@@ -143,8 +157,8 @@ def _repeat_outcome(context: Context, text: str, old: str) -> int | None:
     reports = asyncio.run(disk_appliance.node_reports(context))
     for report in reversed(reports or []):
         if report["state"] == "finished" and is_within(report["path"], old):
-            disk_jobs.print_job(report)
-            return int(bool(report["lostFileCount"]))
+            disk_jobs.print_job(amended := _local_facts(source).amend(report))
+            return disk_jobs.exit_code(amended)
     return None
 
 
@@ -162,15 +176,19 @@ def _prepare(
             + (" To move only the data, add --keep-metadata." if plan.data else "")
         )
     disk_appliance.create_directories(host, plan, metadata)
+    lost = []
     if disk_plan.is_copied(host, plan):
         print(f"The metadata is in {plan.new_metadata} already.")
     elif plan.metadata or plan.others:
-        _copy(host, plan, metadata, [each.path for each in listed])
+        data = [each.path for each in listed]
+        lost = _copy(host, plan, metadata, data, accepts_loss=context.values["accept_loss"])
     _edit(source, changes)
+    if disk_checks.holds_config(host, source, plan.data or plan.metadata):
+        print(f"{source} is on the old disk too. Move it before you unplug that disk.")
     start = "restart" if is_running else "start"
     if not plan.data:
         print(f"Next, {start} the node. It then no longer uses {plan.disk}.")
-        return 0
+        return int(bool(lost))
     words = ["garage-lite", *(["-c", source] if context.flags.config_file else []), "disk"]
     words += ["replace", plan.data, plan.target] if plan.target else ["remove", plan.data]
     words += [
@@ -178,34 +196,42 @@ def _prepare(
     ]
     print(f"The data has not moved yet. Next, {start} the node, and move it while the node serves:")
     print(f"  {shlex.join(words)}")
-    return 0
+    return int(bool(lost))
 
 
-def _copy(host: Host, plan: DiskPlan, metadata: str, data: list[str]) -> None:
+def _copy(
+    host: Host, plan: DiskPlan, metadata: str, data: list[str], *, accepts_loss: bool
+) -> list[str]:
+    """Return the files that have lost something."""
     from garage_lite.appliance.metadata_copy import MetadataCopy
 
-    copy, line = MetadataCopy(host, plan, data), ProgressLine()
+    copy, line = MetadataCopy(host, plan, data, accepts_loss=accepts_loss), ProgressLine()
     user = host.user_for(None, [metadata])
     with ExitStack() as stack:
         stack.enter_context(copy.lock())
         stack.callback(line.clear)
         try:
             unreadable = copy.run(lambda percent: line.show(f"Copying the metadata: {percent}%"))
+            if copy.lost:
+                disk_checks.note_loss(host, plan.new_metadata or metadata, plan.data, copy.lost)
             for path in filter(host.files.exists, [plan.new_metadata, *plan.others.values()]):
                 if user is not None:
                     host.give(path, user, recursive=True)
                     host.files.sync_file_system(path)
             is_marked = copy.commit()
-        except BaseException:
+        except BaseException as error:
             with suppress(OSError):  # The next attempt removes it.
                 copy.discard()
+            if isinstance(error, GarageLiteError) and copy.lost and not accepts_loss:
+                raise CommandFailed(f"{error.message} {disk_appliance.LOSS_HINT}") from error
             raise
     if user is not None and plan.metadata:
         with suppress(OSError):  # Its existence is what counts.
             host.give(f"{plan.metadata}/{MOVED_NAME}", user, recursive=False)
     if plan.metadata:
         print(f"Copied the metadata to {plan.new_metadata}.")
-    disk_appliance.print_warnings(unreadable, [] if is_marked else [plan.metadata])
+    disk_appliance.print_warnings(unreadable, copy.lost, [] if is_marked else [plan.metadata])
+    return copy.lost
 
 
 def _edit(source: str, changes: list[disk_plan.Change]) -> None:
@@ -258,7 +284,7 @@ async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int
     if context.values["no_wait"] and job["state"] != "finished":
         print(f"Emptying {plan.data}. Run this command again to follow the job and to finish it.")
         return 0
-    code = await disk_jobs.follow_job(api, job, None)
+    code = await disk_jobs.follow_job(api, job, None, _local_facts(source).amend)
     jobs = (await api.on_node("GetDiskJobs"))["jobs"]
     if any(each["disk"] == job["disk"] and each["state"] == "finished" for each in jobs):
         _edit(source, disk_plan.changes_to_end(Host(), _read(source), plan))

@@ -535,8 +535,10 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         if observed.recovery[1].startswith(FROM_BACKUP):
             detail["backup"] = observed.recovery[1].removeprefix(FROM_BACKUP)
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
+    lacks_rows = any(loss.kind in METADATA_KINDS for loss in observed.losses)
     for at_ms, path, outcome, count in observed.emptied_disks:
-        detail = {"name": name, "at": at_ms, "path": path, "outcome": outcome, "count": count}
+        word = "incomplete" if lacks_rows and not count else outcome
+        detail = {"name": name, "at": at_ms, "path": path, "outcome": word, "count": count}
         yield HealthCondition(ConditionKind.DISK_EMPTIED, me, detail)
 
 

@@ -39,6 +39,7 @@ ADMIN_ROUTES = """
     GET:/api/update GET:/disks GET:/maintenance GET:/maintenance/move GET:/maintenance/repair
     GET:/api/box/disk-job DELETE:/api/box/disk-job POST:/api/box/disk-job/cancel
     GET:/maintenance/remove POST:/maintenance/remove
+    GET:/maintenance/back POST:/maintenance/back GET:/maintenance/retry POST:/maintenance/retry
     GET:/setup/backup GET:/setup/backup/generation GET:/setup/backup/passphrase GET:/setup/bucket
     GET:/setup/cluster GET:/setup/connect GET:/setup/done GET:/setup/place GET:/setup/restore
     GET:/setup/restoring GET:/setup/storage POST:/api/alerts/settings POST:/api/alerts/test

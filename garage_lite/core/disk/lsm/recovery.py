@@ -215,16 +215,22 @@ def is_read_only(files: Files, directory: str) -> bool:
 
 
 def recover(
-    files: Files, directory: str, new_id: bytes, log_file_bytes: int, may_be_read_only: bool = False
+    files: Files,
+    directory: str,
+    new_id: bytes,
+    log_file_bytes: int,
+    may_be_read_only: bool = False,
+    *,
+    only_reads: bool = False,
 ) -> Recovered:
     """Recover the store in a directory. An empty or missing one becomes a new store with id
-    `new_id`.
+    `new_id`. With `only_reads`, no file is changed.
 
     Raises DataDirError if it is not a Garage Lite metadata directory, and StorageFailed if it
     cannot be read.
     """
     try:
-        only_reads = may_be_read_only and is_read_only(files, directory)
+        only_reads = only_reads or (may_be_read_only and is_read_only(files, directory))
         found = _read_manifest(files, directory, new_id, only_reads=only_reads)
         names = own_names(files, directory)
         for prefix in (LOG_PREFIX, SPARE_PREFIX, SSTABLE_PREFIX):

@@ -50,7 +50,10 @@ def _has_job(machine: Machine) -> bool:
 
 def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
     """Return the page that explains why the node does not start, shown in place of the console."""
-    t, repair = ctx.t, ""
+    t, repair, job = ctx.t, "", machine.disk_jobs.job
+    gone = t("setup.gone_hint")
+    if job is not None and job.can_go_back:
+        gone = f"{t('replace.back_first')} {gone}"
     if machine.is_damaged:
         repair = (
             f"<p>{escape(t('job.damaged'))}</p>"
@@ -60,7 +63,7 @@ def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
         f"{notice(ctx.message(machine.failure), 'bad')}"
         f'<form method="post" action="/setup/retry">{button(t("setup.retry"))}</form>'
         f"{repair}{_replace_offer(ctx, machine)}"
-        f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(t('setup.gone_hint'))}</p>"
+        f"<details><summary>{escape(t('setup.gone'))}</summary><p>{escape(gone)}</p>"
         f'<form method="post" action="/setup/again">{button(t("setup.again"), "")}</form></details>'
     )
     if ctx.console.privileged is not None and ctx.console.files.exists(ctx.console.privileged.path):
@@ -70,17 +73,23 @@ def _stopped(ctx: RequestContext, machine: Machine) -> web.StreamResponse:
 
 def _replace_offer(ctx: RequestContext, machine: Machine) -> str:
     t, job, body = ctx.t, machine.disk_jobs.job, ""
+    if job is not None and job.can_go_back:
+        body = f"<p>{escape(t('replace.back_hint', path=job.plan.disk))}</p>{_link(ctx, 'back')}"
     if job is not None and job.is_running:
         return (
-            f"<p>{escape(t('replace.needs_node', path=job.plan.disk))}</p>"
+            f"{body}<p>{escape(t('replace.needs_node', path=job.plan.disk))}</p>"
             f'<form method="post" action="/maintenance/cancel">{button(t("cancel"), "")}</form>'
         )
     if job is not None and job.failure and not job.is_seen:
-        body = notice(t("replace.failed", path=job.plan.disk, why=job.failure), "bad")
-    return (
-        f"{body}<p>{escape(t('replace.stopped_hint'))}</p>"
-        f'<p><a class="button" href="/maintenance/move">{escape(t("replace.move"))}</a></p>'
-    )
+        body += notice(t("replace.failed", path=job.plan.disk, why=job.failure), "bad")
+        if job.needs_consent:
+            return body + _link(ctx, "retry")
+    return f"{body}<p>{escape(t('replace.stopped_hint'))}</p>{_link(ctx, 'move')}"
+
+
+def _link(ctx: RequestContext, page: str) -> str:
+    label = escape(ctx.t(f"replace.{page}"))
+    return f'<p><a class="button" href="/maintenance/{page}">{label}</a></p>'
 
 
 async def retry(ctx: RequestContext) -> web.StreamResponse:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from garage_lite.core.text.coded import CodedText
 from garage_lite.core.workers.runtime.job import JobState
+
+LOSS_NOTE_NAME: Final = "garage-lite-incomplete-copy"
+"""The file in which the command line keeps `DiskJob.lost`, beside metadata that it has copied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +33,20 @@ class DiskPlan:
     is_missing: bool = False
     """Whether the data directory is not there, so that nothing can be read from it."""
 
+    @property
+    def verb(self) -> str:
+        return "Replacing" if self.target else "Removing"
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    """What it takes to run on the old metadata again."""
+
+    metadata: str
+    new_metadata: str
+    settings: list[tuple[str, str, Any]]
+    """The section, name and earlier value of each setting that the job changes."""
+
 
 class DiskStep(StrEnum):
     PREPARE = "prepare"
@@ -46,6 +63,8 @@ class DiskJob:
     """Identifies a request of the command line."""
     is_gone: bool = False
     """Whether the owner has confirmed that a disk which can't be read is given up."""
+    accepts_loss: bool = False
+    """Whether the owner has confirmed that metadata which can't be read is given up."""
     is_canceled: bool = False
     percent: int | None = None
     """How much of the metadata is copied."""
@@ -53,6 +72,12 @@ class DiskJob:
     """A path whose disk is not mounted yet."""
     unreadable: list[str] = field(default_factory=list)
     """The copies of metadata files whose originals could not be read completely."""
+    lost: list[str] = field(default_factory=list)
+    """The originals that could not be repaired either."""
+    rollback: Rollback | None = None
+    has_gone_back: bool = False
+    refusal: str = ""
+    """Why the command line's last request to go back has failed."""
     unmarked: dict[str, str] = field(default_factory=dict)
     """The new paths by the old ones, for moved metadata that is not marked as out of date yet."""
     is_emptying: bool = False
@@ -69,16 +94,27 @@ class DiskJob:
     def is_running(self) -> bool:
         return self.state is JobState.RUNNING
 
+    @property
+    def needs_consent(self) -> bool:
+        """Whether it has failed because the owner has not accepted a loss of metadata."""
+        return getattr(self.failure, "code", None) == "replace.incomplete"
+
+    @property
+    def can_go_back(self) -> bool:
+        """Once the owner has closed the report of a finished job, the old disk counts as gone."""
+        return self.rollback is not None and not (self.is_seen and self.state is JobState.FINISHED)
+
     def pack(self) -> dict[str, Any]:
         """Return the job as JSON, with what translates its failure."""
         code = self.failure.as_json() if isinstance(self.failure, CodedText) else None
-        return asdict(self) | {"failure_code": code}
+        return asdict(self) | {"failure_code": code, "needs_consent": self.needs_consent}
 
     @classmethod
     def unpack(cls, stored: dict[str, Any]) -> DiskJob:
         """Raises KeyError, TypeError or ValueError."""
         job = cls(**{each.name: stored[each.name] for each in fields(cls) if each.name in stored})
         job.plan = DiskPlan(**stored["plan"])
+        job.rollback = Rollback(**stored["rollback"]) if job.rollback else None
         job.step, job.state = DiskStep(job.step), JobState(job.state)
         if code := stored.get("failure_code"):
             job.failure = text = CodedText(job.failure)
@@ -104,7 +140,13 @@ class DiskJobs(Protocol):
         """Plan to replace that disk by the folder `new`, or without `new` to remove it."""
         ...
 
-    async def request(self, plan: DiskPlan, *, is_gone: bool = False) -> DiskJob: ...
+    async def request(
+        self, plan: DiskPlan, *, is_gone: bool = False, accepts_loss: bool = False
+    ) -> DiskJob: ...
+
+    async def go_back(self) -> None:
+        """End the job, and start the node on the metadata that it had before the move."""
+        ...
 
     async def cancel(self) -> None: ...
 

@@ -2,6 +2,8 @@
 
     GET  /maintenance/move?disk=PATH      replace a disk, by default that of the metadata
     GET  /maintenance/remove?disk=PATH
+    GET  /maintenance/retry               repeat a job that could not read all of the metadata
+    GET  /maintenance/back                go back to the old metadata, if the new disk is lost
     GET  /api/box/disk-job                an appliance's latest job and data directories, or null
 
 The server renders the pages, because they must also work while the node does not run.
@@ -53,7 +55,7 @@ def _is_unavailable(ctx: RequestContext, plan: DiskPlan) -> bool:
 
 
 def _page(ctx: RequestContext, kind: str, body: str, *, is_refused: bool) -> web.Response:
-    """`kind` is "move" or "remove"."""
+    """`kind` is the last part of the page's address."""
     back = SCREEN if ctx.console.node is not None else "/"
     body += f'<p><a href="{back}">{escape(ctx.t("job.back"))}</a></p>'
     status = 400 if is_refused else 200
@@ -95,7 +97,9 @@ async def show_replace(
     places = [
         each
         for each in await machine.locations()
-        if not each.existing_node and not plan.data.startswith(f"{each.path}/")
+        if not each.existing_node
+        and not plan.data.startswith(f"{each.path}/")
+        and not f"{each.path}/".startswith(f"{plan.disk}/")
     ]
     found = disks.with_erasing(await disks.list_disks(ctx))
     choices = storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)
@@ -145,6 +149,58 @@ async def remove(ctx: RequestContext) -> web.StreamResponse:
     except _ERRORS as error:
         return _page(ctx, "remove", notice(_why(ctx, error), "bad"), is_refused=True)
     return _form(ctx, "remove", plan, wrong)
+
+
+async def retry(ctx: RequestContext) -> web.StreamResponse:
+    jobs, t, wrong = set_up_machine(ctx).disk_jobs, ctx.t, ""
+    if (job := jobs.job) is None or not job.needs_consent:
+        return see_other("/")
+    if ctx.request.method == "POST":
+        fields, ctx.audited["folder"] = await ctx.form(), job.plan.disk
+        old, new = job.plan.data, job.plan.target
+        if not old:
+            old, new = job.plan.metadata, job.plan.new_metadata.rpartition("/")[0]
+        try:
+            if not (wrong := await password_problem(ctx, fields)):
+                plan, accepts = await jobs.plan(old, new), bool(fields.get("accept"))
+                return _progress(
+                    ctx, await jobs.request(plan, is_gone=job.is_gone, accepts_loss=accepts)
+                )
+        except _ERRORS as error:
+            wrong = _why(ctx, error)
+    accept = escape(t("replace.accept_loss"))
+    buttons = (
+        f"{button(t('setup.retry'))}<p>{escape(t('replace.accept_hint'))}</p>"
+        f'<button class="button danger" name="accept" value="yes">{accept}</button>'
+    )
+    return _confirmation(ctx, "retry", ctx.message(job.failure), wrong, buttons)
+
+
+async def go_back(ctx: RequestContext) -> web.StreamResponse:
+    jobs, wrong = set_up_machine(ctx).disk_jobs, ""
+    if (job := jobs.job) is None or job.rollback is None:
+        return see_other("/")
+    warning = ctx.t("replace.back_warning", path=job.rollback.metadata)
+    if ctx.request.method == "POST":
+        fields, ctx.audited["folder"] = await ctx.form(), job.plan.disk
+        try:
+            if not (wrong := await password_problem(ctx, fields)):
+                await jobs.go_back()
+                return see_other(PAGE)
+        except _ERRORS as error:
+            wrong = _why(ctx, error)
+    return _confirmation(ctx, "back", warning, wrong, button(ctx.t("replace.back"), "danger"))
+
+
+def _confirmation(
+    ctx: RequestContext, kind: str, warning: str, wrong: str, buttons: str
+) -> web.Response:
+    body = (
+        f"{notice(warning, 'warn')}{notice(wrong, 'bad') if wrong else ''}"
+        f'<form class="card stack wide" method="post" action="{PAGE}/{kind}">'
+        f"{password_field(ctx)}{buttons}</form>"
+    )
+    return _page(ctx, kind, body, is_refused=bool(wrong))
 
 
 async def _begin(ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str]) -> web.Response:
@@ -216,6 +272,10 @@ ROUTES: Final = (
     Route("POST", f"{PAGE}/move", replace, form=True),
     Route("GET", f"{PAGE}/remove", remove),
     Route("POST", f"{PAGE}/remove", remove, form=True),
+    Route("GET", f"{PAGE}/retry", retry),
+    Route("POST", f"{PAGE}/retry", retry, form=True),
+    Route("GET", f"{PAGE}/back", go_back),
+    Route("POST", f"{PAGE}/back", go_back, form=True),
     Route("POST", f"{PAGE}/cancel", cancel, form=True),
     Route("GET", "/api/box/disk-job", show_state),
     Route("POST", "/api/box/disk-job/cancel", cancel_by_script),

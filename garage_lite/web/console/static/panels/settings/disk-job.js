@@ -46,14 +46,15 @@ export function BoxJob({ job, isOffline, reload }) {
     };
   const dismiss = () => reloadAfter(request("/api/box/disk-job", { method: "DELETE" }), reload);
   const stuck = job.step === "empty" && job.awaited ? { disk: plan.data, state: "waiting" } : null;
-  const hasMoved = plan.metadata && job.step !== "prepare";
+  const hasMoved = plan.metadata && job.step !== "prepare" && !job.has_gone_back;
+  const canceled = t(job.has_gone_back ? "replace.gone_back" : "replace.canceled", { path });
   return html`<section class="card stack">
     <div>
       <h2>${t(plan.target ? "replace.replacement" : "replace.removal")}</h2>
       <p class="mono">${path}</p>
     </div>
     <${Job}
-      status=${progress ? progress.label : state === "canceled" && t("replace.canceled", { path })}
+      status=${progress ? progress.label : state === "canceled" && canceled}
       progress=${progress}
       error=${job.failure && t("replace.failed", { path, why: serverText(job.failure, job.failure_code) })}
       cancel=${cancel}
@@ -66,7 +67,8 @@ export function BoxJob({ job, isOffline, reload }) {
       ${progress && html`<p class="hint">${t("job.wait")}</p>`}
       ${state === "finished" && html`<${Finished} job=${job} />`}
       ${hasMoved && html`<p>${t("replace.metadata_moved", { path: plan.new_metadata })}</p>`}
-      ${hasMoved && job.unreadable.length > 0 && html`<${Unreadable} paths=${job.unreadable} />`}
+      ${job.needs_consent && html`<p><a class="button" href="/maintenance/retry">${t("replace.retry")}</a></p>`}
+      ${!job.has_gone_back && html`<${Unreadable} job=${job} />`}
       ${
         hasMoved &&
         job.unmarked[plan.metadata] &&
@@ -78,20 +80,25 @@ export function BoxJob({ job, isOffline, reload }) {
 
 function Finished({ job }) {
   const { plan, report, backups } = job;
-  const isUnpluggable = plan.is_whole_disk && !backups.length && !report?.gone;
+  const isUnpluggable = plan.is_whole_disk && !backups.length && !report?.gone && !job.lost.length;
   const unplug = job.is_unmounted ? "replace.unplug" : "replace.unmount";
-  return html`<${Notice} kind="good">${t(isUnpluggable ? unplug : "replace.unused", { path: plan.disk })}<//>
+  const kind = job.lost.length ? "warn" : "good";
+  return html`<${Notice} kind=${kind}>${t(isUnpluggable ? unplug : "replace.unused", { path: plan.disk })}<//>
     ${backups.map((path) => html`<${Notice} key=${path} kind="warn">${t("replace.still_used", { path })}<//>`)}
     ${report && html`<${Losses} report=${report} />`}
     <p>${t("replace.adjust_limit")}</p>`;
 }
 
-const Unreadable = ({ paths }) =>
-  html`<${Notice} kind="warn">${t("replace.unreadable")}<//>
+function Unreadable({ job: { lost, unreadable } }) {
+  const paths = lost.length ? lost : unreadable;
+  if (!paths.length) return null;
+  const text = t(lost.length ? "replace.lost_metadata" : "replace.unreadable");
+  return html`<${Notice} kind=${lost.length ? "bad" : "warn"}>${text}<//>
     <details>
       <summary>${t("job.details")}</summary>
       ${paths.map((path) => html`<p key=${path} class="mono small-text">${path}</p>`)}
     </details>`;
+}
 
 function Losses({ report }) {
   const { healedBlocks, lostBlocks, lostFiles, lostFileCount } = report;
