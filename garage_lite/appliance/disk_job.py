@@ -371,6 +371,7 @@ class DiskJobRunner:
                 before = await _in_thread(partial(disk_plan.changes_to_undo, host, text, plan))
                 job.rollback = Rollback(plan.metadata, plan.new_metadata, before)
             await self._save(job)
+            await _in_thread(partial(disk_plan.offer_target, host, text, plan))
             await self._settings.change(edit)
         except Exception:
             now = await asyncio.to_thread(self._settings.read)
@@ -380,6 +381,7 @@ class DiskJobRunner:
             job.unreadable, job.lost, job.rollback = [], [], None
             with contextlib.suppress(OSError):  # The disk may be gone. The next copy removes it.
                 await _in_thread(copy.discard)
+                await _in_thread(partial(disk_plan.withdraw_offer, host, plan))
             raise
 
     async def _wait_for_disks(self, job: DiskJob) -> None:

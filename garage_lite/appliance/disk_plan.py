@@ -1,6 +1,7 @@
 """Works out what replacing or removing a disk involves, and how garage.toml changes.
 
-The functions that take a `Host` block. They change nothing, and read no file on the old disk.
+The functions that take a `Host` block. They read no file on the old disk, and change only the
+marker of a new target.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from garage_lite.config.paths import absolute_path
 from garage_lite.config.schema import ROOT_KEYS, parse_section
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_format import FOLDER
-from garage_lite.core.disk.block.directories import is_unused
+from garage_lite.core.disk.block.directories import is_unused, offer_directory, read_marker
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.moved_metadata import UNFINISHED_NAME, moved_to, refuse_moved_metadata
@@ -155,7 +156,7 @@ def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
                 path=parent_of(target),
             )
         )
-    if files.exists(f"{target}/{MARKER_NAME}") or not is_unused(files, target):
+    if read_marker(files, target).marker or not is_unused(files, target):
         raise _occupied(target)
     require_mounted(files, target)
     return target
@@ -289,6 +290,23 @@ def changes_to_undo(host: Host, text: str, plan: DiskPlan) -> list[Change]:
     settings = read_settings(text)
     names = {change[:2] for change in changes_to_begin(host, text, plan)} | {("", "data_dir")}
     return [(s, name, (settings[s] if s else settings)[name]) for s, name in sorted(names)]
+
+
+def offer_target(host: Host, text: str, plan: DiskPlan) -> None:
+    """Mark a target as new before it is listed. An emptied directory may have had its path."""
+    metadata, listed = directories(text)
+    if plan.target and all(each.path != plan.target for each in listed):
+        offer_directory(host.files, plan.target)
+        marker, user = f"{plan.target}/{MARKER_NAME}", host.user_for(None, [metadata])
+        if user is not None and host.files.exists(marker):
+            host.give(marker, user, recursive=False)
+
+
+def withdraw_offer(host: Host, plan: DiskPlan) -> None:
+    """Undo `offer_target` after garage.toml could not be changed."""
+    files, target = host.files, plan.target
+    if target and read_marker(files, target).marker == "" and is_unused(files, target):
+        files.remove(f"{target}/{MARKER_NAME}")
 
 
 def changes_to_end(host: Host, text: str, plan: DiskPlan) -> list[Change]:

@@ -12,7 +12,7 @@ from garage_lite.appliance.disk_plan import directories
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME, marker_id, marker_node
-from garage_lite.core.disk.block.directories import is_unused
+from garage_lite.core.disk.block.directories import is_unused, offer_directory
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.core.health.disks import DiskState
@@ -78,11 +78,14 @@ class SettingsFile:
             raise DataDirError(
                 coded(
                     "replace.emptied",
-                    "{path} holds old data that the node has moved away. Erase the disk to use it"
-                    " again.",
+                    "{path} holds old data that the node has moved away. If files are missing, keep"
+                    " it: remove the missing disk first, and then add this one. Otherwise erase"
+                    " the disk to use it again.",
                     path=path,
                 )
             )
+        if is_new:
+            offer_directory(self._files, added)
         size = self._files.total_bytes
         entries: list[dict[str, Any]] = [
             {"path": each.path, "read_only": True}

@@ -66,7 +66,6 @@ class Box:
         (path := self.root / name / "garage-lite").mkdir(parents=True)
         self.files.disk(path.parent)
         await self.settings.add_data_directory(str(path))
-        (path / "data").mkdir()
         (path / "data" / MARKER_NAME).write_text("marker")
         return path / "data"
 

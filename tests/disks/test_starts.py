@@ -12,7 +12,7 @@ from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.format import BlockName, StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, POSITION_NAME, marker_text
-from garage_lite.core.disk.block.directories import BLOCKS_LOST
+from garage_lite.core.disk.block.directories import BLOCKS_LOST, offer_directory
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.writes import PackWrite
@@ -282,6 +282,21 @@ async def test_an_emptied_disk_is_neither_needed_nor_used_until_it_is_made_new(b
         assert box.node.state.get(BLOCKS_LOST) is None
         await box.put(LATER, "second")
         await box.assert_stored(FIRST, LATER)
+
+
+@pytest.mark.parametrize("is_mount_point", [True, False])
+async def test_a_blank_disk_at_the_path_of_an_emptied_one_is_new(box, is_mount_point, monkeypatch):
+    async with box.running():
+        box.directory().disk.note(DiskEvent.EMPTYING_FINISHED)
+    box.unmount()
+    path = str(box.root / "second")
+    if is_mount_point:
+        monkeypatch.setattr(box.files, "device", lambda each: int(each == path))
+    else:
+        offer_directory(box.files, path)
+    async with box.running():
+        assert box.directory().disk.state is DiskState.WORKING
+        await box.put(LATER, "second")
 
 
 async def test_a_missing_disk_may_have_single_files_until_it_is_seen_without(box):

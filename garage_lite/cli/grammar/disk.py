@@ -49,7 +49,7 @@ COMMANDS: Final = (
     ),
     command(
         "disk cancel",
-        "Stop emptying a disk, and use it again",
+        "Use a disk again that is being emptied, or has been",
         DISK,
         flag("--go-back", "The new disk of a box is lost: use the old disk's metadata again"),
         flag("--yes", "Confirm --go-back"),

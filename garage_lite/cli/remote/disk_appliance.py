@@ -197,16 +197,28 @@ def print_status(context: Context, source: str) -> bool:
     """Return False if the appliance has no job to report."""
     if (job := _load(source)) is None or job.is_seen:
         return False
+    reports = asyncio.run(node_reports(context)) or []
+    finished = [each for each in reports if each["state"] == "finished"]
+    if not job.is_running and (
+        any(each["error"] for each in finished)
+        or (job.state == "finished" and any(_is_used_again(job, each) for each in reports))
+    ):
+        _offer_going_back(context, job)
+        return False  # The outcome that the appliance has saved is out of date.
     if job.is_running:
         job = asyncio.run(_with_progress(context, source))
         print(printable(f"{job.plan.verb} {job.plan.disk}: {_progress(job)}"))
     else:
         _print_outcome(job)
     _offer_going_back(context, job)
-    for report in asyncio.run(node_reports(context)) or ():
+    for report in reports:
         if report["ended"] is None and not (job.is_running and report["path"] == job.plan.data):
             disk_jobs.print_job(report)
     return True
+
+
+def _is_used_again(job: DiskJob, report: disk_jobs.DiskJob) -> bool:
+    return bool(report["path"] == job.plan.data and report["state"] == "canceled")
 
 
 def _progress(job: DiskJob) -> str:

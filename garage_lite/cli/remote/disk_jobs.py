@@ -21,6 +21,15 @@ _REMEDIES: Final = {
     "backup": "the backup in {}. Choose another destination",
     "config": "{}. Move that file, and start the node with its new path",
 }
+_FROM_BACKUP: Final = (
+    "Only scheduled backups were searched. To get the files from another backup, run "
+    "`garage-lite backup restore FOLDER --into DIR`, copy them out with "
+    "`garage-lite -c DIR/garage.toml export --offline BUCKET TARGET`, and upload them again."
+)
+_USE_AGAIN: Final = (
+    "connect it, list it in data_dir and restart the node. If `garage-lite disk list` then shows "
+    "it as emptied, run `garage-lite disk cancel DISK`."
+)
 
 
 def require_confirmation(context: Context) -> None:
@@ -82,7 +91,15 @@ async def status(context: Context, api: Api, amend: Amend = dict) -> int:
         print_job(amend(job))
     if not jobs:
         print("No disk is being emptied.")
+    if failure := await _rebalance_failure(api, context.values["node"]):
+        print(printable(f"The last `repair rebalance` failed: {failure}"))
     return 0
+
+
+async def _rebalance_failure(api: Api, node: str | None) -> str | None:
+    workers = await api.on_node("ListWorkers", {}, node=node)
+    runs = [each for each in workers if each["name"] == "Block rebalance worker"]
+    return max(runs, key=lambda each: each["id"]).get("undone") if runs else None
 
 
 def _is_running(job: DiskJob) -> bool:
@@ -116,7 +133,7 @@ def _outcome(job: DiskJob) -> list[str]:
     if _is_running(job):
         return [f"Emptying {path}: {progress(job)}"]
     if job["state"] == "canceled":
-        return [f"Emptying {path} was canceled."]
+        return [f"Emptying {path} was canceled. {job['error'] or ''}".rstrip()]
     if job["state"] != "finished":
         return [f"Emptying {path} failed: {job['error']}"]
     lines = [f"The node no longer uses {path}. It copied {format_size(job['bytesDone'])}."]
@@ -126,6 +143,10 @@ def _outcome(job: DiskJob) -> list[str]:
     if job["lostFileCount"]:
         lines.append(f"Lost files (at least {job['lostFileCount']}); see `garage-lite loss list`:")
         lines += [f"  {name}" for name in job["lostFiles"]]
+        lines.append(_FROM_BACKUP)
+        lines += [f"If this disk turns up, or an emptied one had them: {_USE_AGAIN}"] * job["gone"]
+    if job["error"]:
+        lines.append(f"Do not erase the disk. {job['error']} To use it again: {_USE_AGAIN}")
     for each in job["stillUsed"]:
         remedy = _REMEDIES[each["role"]].format(each["path"])
         lines.append(f"Do not unplug the disk yet: it also holds {remedy}.")

@@ -182,6 +182,7 @@ def _prepare(
     elif plan.metadata or plan.others:
         data = [each.path for each in listed]
         lost = _copy(host, plan, metadata, data, accepts_loss=context.values["accept_loss"])
+    disk_plan.offer_target(host, _read(source), plan)
     _edit(source, changes)
     if disk_checks.holds_config(host, source, plan.data or plan.metadata):
         print(f"{source} is on the old disk too. Move it before you unplug that disk.")

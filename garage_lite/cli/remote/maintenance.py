@@ -206,6 +206,9 @@ async def worker_list(context: Context, api: Api) -> None:
             )
         )
     print_table(rows)
+    for worker in workers:
+        if reason := worker.get("undone"):
+            print(printable(f"Worker {worker['id']} failed: {reason}"), file=sys.stderr)
 
 
 async def worker_info(context: Context, api: Api) -> None:

@@ -64,6 +64,8 @@ class PathState:
     """Content of the marker file, or None if there is no such file."""
     failure: str | None = None
     """Why the path can't be read, as a message for the operator."""
+    is_blank_disk: bool = False
+    """Whether a file system without files is mounted there, which no empty mount point is."""
 
 
 class IdentifiedDirectory(NamedTuple):
@@ -237,6 +239,8 @@ def _absent(
     if known is None:
         if here.failure is not None:
             raise DataDirError(here.failure)
+        return None
+    if known in emptied and here.is_blank_disk and not directory.read_only:
         return None
     is_unknown = bool((here.marker or "").strip()) and readable_id(here.marker) not in remembered
     if here.marker is not None and not (known in emptied and is_unknown):

@@ -13,6 +13,7 @@ import errno
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar
 
@@ -47,7 +48,7 @@ from garage_lite.core.disk.fs.atomic import (
     write_and_rename,
 )
 from garage_lite.core.disk.fs.foreign import own_names
-from garage_lite.core.disk.fs.mount_points import require_mounted
+from garage_lite.core.disk.fs.mount_points import require_mounted, unmounted_point
 from garage_lite.core.disk.monitor import (
     DISK_ERRNOS,
     DISK_MISSING,
@@ -79,6 +80,10 @@ _STORE_ID_BYTES: Final = 16
 """The start of a position file."""
 _PROBE: Final = "probe"
 _OTHER_DISK: Final = "another disk is mounted there, or its marker has changed"
+_EMPTIED: Final = (
+    "%s was emptied. `garage-lite disk cancel` uses that disk again. If another disk is mounted "
+    "there, create the empty file %s/%s and restart the node."
+)
 REMEMBERED: Final = "data_directories"
 _PLACEMENT = "data_placement"
 T = TypeVar("T")
@@ -291,7 +296,8 @@ async def open_directories(
     """Open or create the configured directories. Raises DataDirError with a user-facing message.
 
     A known directory that is absent, unreadable or hung stays closed until its disk is back. It is
-    an error if all of them are absent, which is as likely to be a mistake in the configuration.
+    an error if all of them are absent, which is as likely to be a mistake in the configuration. An
+    emptied directory is used again if no other is configured to take data.
 
     The decisions are made durable first, then the markers are written, and then the directories are
     recorded as created. After a crash between these steps, the next startup completes them.
@@ -303,10 +309,11 @@ async def open_directories(
     found = await _find(files, wanted, survey)
     new_id = partial(entropy.token, ID_BYTES)
     decisions = identify_directories(wanted, found, before, new_id, emptied)
+    if all(each.id in emptied or each.directory.read_only for each in decisions):
+        emptied -= {each.id for each in decisions if not (each.directory.read_only or each.absence)}
     needed = [each for each in decisions if each.id not in emptied]
-    absent = [each.absence for each in needed if each.directory.path not in survey.hung]
-    if absent and all(absent) and len(absent) == len(needed):
-        raise DataDirError(str(absent[0]))
+    if all(d.absence and d.directory.path not in survey.hung for d in decisions):
+        raise DataDirError(str((needed or decisions)[0].absence))
     for each, here in zip(decisions, found, strict=True):
         if each.new and here.marker is None:
             require_mounted(files, each.directory.path)
@@ -322,6 +329,11 @@ async def open_directories(
         await state.set(REMEMBERED, encode_remembered(mark_created(now)))
     placement = await _update_placement(decisions, emptied, state)
     directories = [BlockDirectory(disks, d.id, d.directory, reserve_bytes) for d in decisions]
+    for directory in directories:
+        if directory.id in emptied:
+            log.warning(_EMPTIED, directory.path, directory.path, MARKER_NAME)
+        elif directory.is_emptied:
+            directory.disk.note(DiskEvent.EMPTYING_STOPPED)
     await asyncio.gather(*(_open_at_start(each, survey) for each in directories))
     for each in needed:
         if each.absence is not None:
@@ -338,7 +350,8 @@ async def _find(
 ) -> list[PathState]:
     def look(path: str) -> PathState:
         try:
-            return _read_marker(files, DataDirectory(path))
+            here = _read_marker(files, DataDirectory(path))
+            return replace(here, is_blank_disk=here.marker is None and _is_blank_disk(files, path))
         except DataDirError as error:
             return PathState(False, None, error.message)
 
@@ -348,6 +361,23 @@ async def _find(
         found.get(path) or PathState(False, None, f"the disk of {path} does not respond")
         for path in paths
     ]
+
+
+def _is_blank_disk(files: Files, path: str) -> bool:
+    """Return whether a directory, or the parent of a missing one, is an empty file system."""
+    with suppress(OSError):
+        root = path if files.exists(path) else path.rpartition("/")[0] or "/"
+        return files.device(root) != files.device(f"{root}/..") and not own_names(files, root)
+    return False
+
+
+def offer_directory(files: Files, path: str) -> None:
+    """Make the next start take an unused directory for a new one, even if an emptied one was at
+    its path. Nothing is written into an empty mount point. Raises OSError."""
+    is_marked = files.exists(f"{path}/{MARKER_NAME}")
+    if not is_marked and is_unused(files, path) and not unmounted_point(files, path):
+        make_directory_durably(files, path)
+        replace_whole(files, path, MARKER_NAME, b"")
 
 
 async def directories_in_use(

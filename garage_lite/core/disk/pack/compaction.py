@@ -271,7 +271,9 @@ class PackCompaction:
             live.add(records)
             yield
         size, occupied, directory = await self._run(pack, partial(self._measure, pack))
-        while size is None and await self._lookup.find(pack) is not None:
+        while size is None and (
+            await self._lookup.find(pack) or (live.count and await self._lookup.use_stale(pack))
+        ):
             size, occupied, directory = await self._run(pack, partial(self._measure, pack))
         is_due = merge or self._is_due(size or 0, occupied, live)
         self.small.pop(pack, None)

@@ -8,17 +8,21 @@ not responding is never reported as absent.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from functools import partial
+from typing import TypeVar
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_format import Location, PackRecord, pack_path
+from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.pack.blocking_io import PackIo
-from garage_lite.core.errors import DiskUnavailable
+from garage_lite.core.errors import DiskUnavailable, StorageFailed
+
+T = TypeVar("T")
 
 
 class PackLookup:
@@ -69,6 +73,27 @@ class PackLookup:
         for record in records:
             found[self._io.directory_of(record.location.pack)].append(record)
         return found
+
+    async def read_stale(self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T | None:
+        """Return the result of `read` for the old file of a moved pack, if that has a good copy."""
+        assert copy.location is not None
+        for each in self._io.used_directories:
+            if self._io.is_stale(copy.location.pack, each) and self._context.is_available(each):
+                with suppress(StorageFailed, CorruptCopy):  # The caller reports its own failure.
+                    job = partial(read, BlockCopy(each, copy.name, copy.location))
+                    return await self._context.read_blocks(job, each)
+        return None
+
+    async def use_stale(self, pack: bytes) -> bool:
+        """Use the old file of a moved pack whose newer one has vanished. Return False if none."""
+        io = self._io
+        for each in io.used_directories:
+            job = partial(io.size_in, pack, each)
+            if io.is_stale(pack, each) and await self._context.look(job, each) is not None:
+                await io.pins.pin(pack, each.id)
+                io.set_directory(pack, each)
+                return True
+        return False
 
     async def find(self, pack: bytes, *, wait_if_slow: bool = True) -> BlockDirectory | None:
         """Look for a pack in all directories. Return None only if none of them has it.

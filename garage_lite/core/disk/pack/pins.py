@@ -1,15 +1,15 @@
 """Records which copy of a pack is in use, while several data directories have one.
 
 A pack that is moved leaves its old file behind, for good on a disk that is being emptied. The pack
-is then *pinned* to one directory, and its other files are stale: they are not listed, read or
-scanned. A pin to a directory that the node no longer uses is ignored, so the old file is used again
-if the new disk is lost.
+is then *pinned* to one directory, and its other files are stale: they are not listed or
+scanned, and are read only while the pinned directory is out of reach. A pin to a directory that the
+node no longer uses is ignored, so the old file is used again if the new disk is lost.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from garage_lite.core.block.pack_format import ID_BYTES
@@ -40,9 +40,13 @@ class PackPins:
         return [pack for row in self._rows for pack in row]
 
     async def pin(self, pack: bytes, directory: bytes) -> None:
+        await self.pin_all({pack: directory})
+
+    async def pin_all(self, directories: Mapping[bytes, bytes]) -> None:
         async with self._changing:
-            number = pack[0] % _ROWS
-            await self._store(number, {**self._rows[number], pack: directory})
+            for number in sorted({pack[0] % _ROWS for pack in directories}):
+                added = {p: id for p, id in directories.items() if p[0] % _ROWS == number}
+                await self._store(number, self._rows[number] | added)
 
     async def unpin(self, is_needless: Callable[[bytes], bool]) -> None:
         async with self._changing:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
 
-from garage_lite.core.block.pack_format import FOLDER, pack_path
+from garage_lite.core.block.pack_format import FOLDER, PackRecord, pack_path
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -45,6 +46,7 @@ async def remove_stale_packs(blocks: PackedBlocks) -> AsyncIterator[None]:
                     io.set_directory(pack, directory)
                     kept.add(pack)
                 elif directory.writable and not directory.is_leaving:
+                    await _replace_damaged(blocks, pack)
                     job = partial(remove, directory, pack)
                     await blocks.context.write(job, "a moved pack was not removed", directory)
                     yield
@@ -60,6 +62,19 @@ async def remove_stale_packs(blocks: PackedBlocks) -> AsyncIterator[None]:
         raise
     finally:
         moving -= pinned
+
+
+async def _replace_damaged(blocks: PackedBlocks, pack: bytes) -> None:
+    """Store the blocks again that are damaged in a pack's file, and good in a stale one."""
+    context = blocks.context
+    for records in blocks.index.records(pack):
+        for block, at in records:
+            current = blocks.index.location(block)
+            if current is not None and (current.quarantined or block in context.unreadable):
+                copy = blocks.packs.io.copy_of(PackRecord(block, at._replace(quarantined=False)))
+                if stored := await blocks.lookup.read_stale(copy, context.io.read_stored):
+                    await blocks.put_stored(block, stored, verify=False)
+        await asyncio.sleep(0)
 
 
 async def use_stale_packs(blocks: PackedBlocks, lost: BlockDirectory) -> None:

@@ -552,6 +552,9 @@ class PackedBlocks:
             if len(self.directories) > 1 and (is_unknown or isinstance(error, BlockMissing)):
                 await self.lookup.find(pack, wait_if_slow=wait_if_slow)
             if io.directory_of(pack) is copy.directory:
+                is_away = not self.context.is_available(copy.directory)
+                if is_away and (found := await self.lookup.read_stale(copy, read)) is not None:
+                    return found
                 raise
         copy = io.copy_of(record)
         job = partial(self._read_record, copy, read)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from html import escape
 from typing import Final
 
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.disks import DiskState
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.handlers.unused_disks import backup_advice
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -19,6 +21,15 @@ from garage_lite.web.console.state.page import (
     notice,
 )
 from garage_lite.web.console.wizard import disks
+
+
+def _states(ctx: RequestContext) -> Callable[[str], DiskState]:
+    """The node uses an emptied disk again, once it is listed, if it may have lost blocks."""
+    admin = ctx.node.admin
+    jobs = admin.workers.emptying
+    return lambda id: (
+        DiskState.WORKING if jobs.may_have_lost_blocks(id) else admin.disks.stored_state(id)
+    )
 
 
 async def add_disk(ctx: RequestContext) -> web.StreamResponse:
@@ -34,7 +45,7 @@ async def add_disk(ctx: RequestContext) -> web.StreamResponse:
     if problem := (await machine.probe(path)).problem:
         return await _disks_page(ctx, ctx.t(f"storage.{problem}", path=path))
     try:
-        await machine.settings.add_data_directory(path, ctx.node.admin.disks.stored_state)
+        await machine.settings.add_data_directory(path, _states(ctx))
     except (GarageLiteError, OSError) as error:
         return await _disks_page(ctx, not_saved_text(ctx, error))
     state = "begun" if machine.settings.restart() else "needed"

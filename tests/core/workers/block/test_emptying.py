@@ -221,7 +221,7 @@ def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
         ("old", "is_dead", "Input/output error"),
         ("new", "is_full", "No other data disk has room"),
         ("new", "is_dead", "new disk"),
-        ("new", "is_gone", "new disk"),
+        ("new", "is_gone", "/new"),
         ("new", "is_read_only", "new disk"),
     ],
 )
@@ -232,6 +232,7 @@ def test_it_waits_while_a_disk_is_out_of_order(disk, fault, words):
         await eventually(lambda: box.status().record.done_bytes)
         setattr(getattr(box, disk), fault, True)
         await box.waiting(words)
+        assert box.status().phase == "copying"
         getattr(box, disk).recover()
         assert (await box.finished()).record.unreadable_blocks == 0
         assert box.new.stray_writes == [] and files_in(box.sim, "/new/tmp") == {}
@@ -377,6 +378,122 @@ def test_the_old_disk_is_kept_and_copied_again_if_the_new_one_is_lost_before_the
         await box.finished("/new")
         assert (await box.finished()).record.lost_files == ["file 0"]
         await (await Box.open(await box.close(), {"/third": 1})).check(CONTENTS[1:])
+
+    run(scenario())
+
+
+async def replaced(directories=BOTH):
+    box = await Box.open(await filled(), directories)
+    await box.start(target="/new")
+    await box.finished()
+    await asyncio.sleep(20)
+    return box
+
+
+async def check_recovered(box):
+    await asyncio.sleep(90)
+    await box.check()
+    assert not list(box.node.store.marked_lost()) and box.status().state is JobState.CANCELED
+    await (await Box.open(await box.close(), OLD)).check()
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_an_emptied_disk_supplies_what_was_lost_with_the_new_one(is_listed):
+    async def scenario():
+        box = await replaced(everything := {**BOTH, "/third": 1})
+        if not is_listed:
+            box = await Box.open(await box.close(), {"/new": 1, "/third": 1})
+        box.new.is_gone = True
+        await box.start("/new", is_gone=True)
+        lost = (await box.finished("/new")).record.lost_file_count
+        assert lost == (0 if is_listed else len(CONTENTS))
+        if not is_listed:
+            await asyncio.sleep(20)
+            assert "may still have them" in box.jobs.statuses()[0].error
+            del everything["/new"]
+            box = await Box.open(await box.close(), everything)
+        await check_recovered(box)
+
+    run(scenario())
+
+
+@pytest.mark.tier("medium")
+def test_a_disk_that_was_given_up_is_used_when_it_turns_up():
+    async def scenario():
+        box = await Box.open(await filled())
+        box.old.is_gone = True
+        await box.start(is_gone=True)
+        assert (await box.finished()).record.lost_file_count == len(CONTENTS)
+        with pytest.raises(InvalidArgument, match="Connect it first"):
+            await box.jobs.cancel(box.directory("/old"))
+        assert box.directory("/old").is_emptied and box.old.stray_writes == []
+        await asyncio.sleep(20)
+        await check_recovered(await Box.open(await box.close()))
+
+    run(scenario())
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("ending", ["returns", "is given up", "returns without its packs"])
+def test_an_emptied_disk_is_used_again_while_the_new_one_is_missing(ending):
+    async def scenario():
+        box = await replaced()
+        assert box.status().can_unplug
+        box.new.is_gone = True
+        await box.files.disks.examine()
+        assert "/new" in box.status().error and not box.status().can_unplug
+        await box.jobs.cancel(box.directory("/old"))
+        await box.check()
+        if ending == "is given up":
+            await box.start("/new", is_gone=True)
+            assert (await box.finished("/new")).record.lost_blocks == 0
+        elif ending == "returns without its packs":
+            for path in files_in(box.sim, "/new/packs"):
+                box.sim.remove(path)
+        box.new.recover()
+        await asyncio.sleep(90)
+        await box.check()
+        assert bool(files_in(box.sim, "/old/packs")) == (ending != "returns")
+
+    run(scenario())
+
+
+def test_old_files_replace_damaged_blocks_before_they_are_removed():
+    async def scenario():
+        box = await replaced()
+        path, start = box.node.position(named(CONTENTS[0]))
+        box.sim.rot(path, start + 9)
+        assert not await box.node.store.is_readable(named(CONTENTS[0]))
+        await box.jobs.cancel(box.directory("/old"))
+        await asyncio.sleep(90)
+        assert path.replace("/new", "/old") not in box.sim.paths()
+        await box.check()
+
+    run(scenario())
+
+
+def test_an_emptied_disk_that_is_listed_alone_is_used():
+    async def scenario():
+        box = await Box.open(await (await replaced()).close(), OLD)
+        await box.check()
+        assert box.status().state is JobState.CANCELED
+
+    run(scenario())
+
+
+def test_the_old_files_are_read_while_the_new_disk_is_missing():
+    async def scenario():
+        box = await Box.open(await filled())
+        box.has_backup = True
+        box.spoil(CONTENTS[0])
+        await box.start()
+        await box.waiting("backup")
+        box.new.is_gone = True
+        await box.check(CONTENTS[1:])
+        assert "/new" in box.status().error
+        await box.jobs.cancel(box.directory("/old"))
+        await box.check(CONTENTS[1:])
+        assert "/new" in box.status().error
 
     run(scenario())
 

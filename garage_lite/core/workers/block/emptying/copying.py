@@ -134,6 +134,7 @@ class DirectoryCopy:
         """How often the copy of a pack broke off. A bad area can make a USB disk drop off."""
         self._file_passes_left = RETRIES if store.files.has_single_files else 0
         self._file_bytes = 0
+        self._has_bad_files = False
 
     def close(self) -> None:
         self._mover.close()
@@ -153,11 +154,11 @@ class DirectoryCopy:
                     await self._move(pack, retry=False)
             if self._file_passes_left == RETRIES:
                 await self._copy_files()
-            self.phase = Phase.RETRYING
             for pack in sorted(packs, key=self._failures.__getitem__):
                 if not self._blocks.packs.io.is_stale(pack, self._source):
                     await self._move(pack, retry=True)
             while self._file_passes_left:
+                self.phase = Phase.RETRYING if self._has_bad_files else Phase.COPYING
                 await self._copy_files()
         self._blocks.single_files.io.abandoned.add(self._source)
 
@@ -184,12 +185,13 @@ class DirectoryCopy:
     async def _move(self, pack: bytes, *, retry: bool) -> None:
         """Copy a pack. Without `retry`, a copy with bad areas is kept for later."""
         mover = self._mover
-        copy = mover.copies.get(pack)
+        copy, self.phase = mover.copies.get(pack), Phase.COPYING
         target = copy.target if copy else await self._choose_target(self._sizes[pack])
         try:
             copy = copy or await mover.copy(pack, self._source, target)
             self._on_progress()
             if retry or not copy.bad:
+                self.phase = Phase.RETRYING if copy.bad else Phase.COPYING
                 await mover.retry(copy)
                 await self._commit(copy)
         except NodeError:
@@ -269,6 +271,7 @@ class DirectoryCopy:
             await self._store_files(batch, size)
         # While files are written, one may have arrived just after the first pass had gone by.
         is_first = self._file_passes_left == RETRIES and not self._blocks.writes_packs
+        self._has_bad_files = bool(failed)
         self._file_passes_left = self._file_passes_left - 1 if failed or is_first else 0
 
     async def _files(self) -> AsyncIterator[BlockCopy | None]:

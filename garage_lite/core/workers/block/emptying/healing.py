@@ -74,6 +74,15 @@ async def heal(
     record.lost_files = list(names[:LOST_FILES_MAX])
 
 
+async def look_again(queue: ResyncQueue) -> None:
+    """Have the blocks that are marked as lost verified now, because some may be back."""
+    store = queue.store
+    async for block in _marked(queue):
+        if block in store.files.context.unreadable:
+            await store.is_readable(block)
+    queue.retry_soon()
+
+
 async def _marked(queue: ResyncQueue) -> AsyncIterator[BlockHash]:
     start = lost_key(BlockHash(b""))
     for keys, _ in queue.store.tables.durable().scan(start, after_prefix(start)):

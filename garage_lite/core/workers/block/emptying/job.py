@@ -60,7 +60,7 @@ class Emptying:
             if self.source.disk.state is DiskState.MISSING:
                 text = "The disk of {path} is missing. Connect it, or confirm that it is gone."
                 return coded("disk.job.missing", text, path=self.source.path)
-        return self._obstacle
+        return self._missing_copies() or self._obstacle
 
     def _report(self, obstacle: str | None) -> None:
         if obstacle is not None and self._obstacle is None:
@@ -106,15 +106,15 @@ class Emptying:
         if record.needs_healing:
             await heal(self._healers, record, self._report)
 
-    def _check_targets(self) -> None:
-        """Raise DiskUnavailable if a disk that has some of the copies is out of reach."""
+    def _missing_copies(self) -> str | None:
+        """Name a disk that has some of the copies and is out of reach."""
         pins, last = self._blocks.packs.io.pins, self._copy.target if self._copy else None
-        holders = set(map(pins.get, pins.packs()))
-        for each in self._blocks.directories:
-            is_target = each is not self.source and (each is last or each.id in holders)
-            if is_target and each.disk.state in UNAVAILABLE:
+        for each in () if self.record.is_gone else self._blocks.directories:
+            is_away = each is not self.source and each.disk.state in UNAVAILABLE
+            if is_away and (each is last or each.id in map(pins.get, pins.packs())):
                 text = "The disk of {path} has some of the copies, and can't be read."
-                raise DiskUnavailable(coded("disk.job.target_away", text, path=each.path))
+                return coded("disk.job.target_away", text, path=each.path)
+        return None
 
     async def _give_up_disk(self, used: Sequence[BlockDirectory]) -> bool:
         """Change nothing, and return False, if one of the `used` directories has been given up."""
@@ -131,7 +131,8 @@ class Emptying:
             if not self.record.is_gone:
                 if any(each.is_emptied for each in used):
                     return False
-                self._check_targets()
+                if (reason := self._missing_copies()) is not None:
+                    raise DiskUnavailable(reason)
             disk.note(DiskEvent.EMPTYING_FINISHED)
         await blocks.disks.save()
         if self.record.is_gone:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -27,6 +28,7 @@ from garage_lite.core.workers.block.emptying.record import (
     decode_records,
     encode_records,
 )
+from garage_lite.core.workers.block.emptying.reuse import find_lost_blocks, use_again
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 
@@ -44,13 +46,13 @@ class EmptyingStatus:
     phase: Phase | None
     done_bytes: int
     error: str | None
-    """Why the job is waiting, or has failed."""
+    """Why the job is waiting or has failed, or why its disk may be needed after the end."""
     still_used: tuple[Disk, ...]
     """What the node keeps on the same file system as the emptied directory."""
 
     @property
     def can_unplug(self) -> bool:
-        return self.state is JobState.FINISHED and not self.still_used
+        return self.state is JobState.FINISHED and not (self.still_used or self.error)
 
     @property
     def outcome(self) -> str | None:
@@ -86,15 +88,33 @@ class EmptyingJobs:
             elif record.is_running:
                 record.state = JobState.FAILED.value
                 record.error = "The directory was removed from data_dir before it was empty."
+            elif (found := directories.get(record.disk)) is not None and not found.is_emptied:
+                self._note_reuse(found)
         for id, directory in directories.items():
             if id not in self._running and Cause.EMPTYING in directory.disk.health.causes:
                 self._stop_emptying(directory)
+        if any(map(self._is_worth_using, directories.values())):
+            self._start_recovery(self._recover)
 
     # --- reporting
 
     def statuses(self) -> list[EmptyingStatus]:
         """Return the last job of each directory, from the oldest on. This asks no disk."""
-        return [self._status(record) for record in self._records.values()]
+        now = {each.path: each.disk.id for each in self._blocks.directories}
+        records = self._records.values()
+        return [self._status(each) for each in records if now.get(each.path) in (None, each.disk)]
+
+    def may_have_lost_blocks(self, disk: str) -> bool:
+        """Return whether blocks are still lost after this disk, or a later one, was given up."""
+        own = self._records.get(disk)
+        since_ms = (own and own.ended_ms) or 0
+        later = [one for one in self._records.values() if one is own or one.started_ms >= since_ms]
+        if not any(each.is_gone and each.lost_blocks for each in later):
+            return False
+        try:
+            return any(True for _ in self._store.marked_lost())
+        except StorageFailed:
+            return True
 
     def status(self, directory: BlockDirectory) -> EmptyingStatus | None:
         record = self._records.get(directory.disk.id)
@@ -111,8 +131,21 @@ class EmptyingJobs:
             for disk in self._blocks.disks
             if disk.id in record.neighbors and disk.state is not DiskState.EMPTIED
         )
-        state = JobState(record.state)
-        return EmptyingStatus(record, state, None, record.done_bytes, record.error, used)
+        state, error = JobState(record.state), record.error or self._warning(record)
+        return EmptyingStatus(record, state, None, record.done_bytes, error, used)
+
+    def _warning(self, record: EmptyingRecord) -> str | None:
+        """Return why the disk of a job that has ended may have the only copy of some blocks."""
+        if record.is_gone:
+            return None
+        for each in self._blocks.directories:
+            if each.disk.id != record.disk and each.disk.state in UNAVAILABLE:
+                text = "The disk of {path} may have some of the copies, and can't be read."
+                return coded("disk.job.copies_away", text, path=each.path)
+        if record.state == JobState.FINISHED and self.may_have_lost_blocks(record.disk):
+            text = "Files were lost with another disk, and this one may still have them."
+            return coded("disk.job.may_have_lost", text)
+        return None
 
     # --- starting and ending
 
@@ -217,8 +250,17 @@ class EmptyingJobs:
             )
 
     async def cancel(self, source: BlockDirectory) -> None:
-        """Use a directory again. What has been copied stays where it is. Also raises NodeError."""
+        """Use a directory again, even an emptied one. What has been copied stays where it is.
+
+        Also raises NodeError.
+        """
         async with self._changing:
+            if source.is_emptied and source.disk.id not in self._running:
+                if not await self._use_again(source):
+                    text = "The disk that was emptied is not at {path}. Connect it first."
+                    raise InvalidArgument(coded("disk.job.not_connected", text, path=source.path))
+                self._start_recovery(partial(find_lost_blocks, self._healers.queue))
+                return
             if source.disk.id not in self._running:
                 text = "{path} is not being emptied."
                 raise InvalidArgument(coded("disk.job.not_running", text, path=source.path))
@@ -233,6 +275,51 @@ class EmptyingJobs:
             self._end(record, JobState.CANCELED, None)
             await self._blocks.disks.save()
             await self._save()
+
+    async def _use_again(self, directory: BlockDirectory) -> bool:
+        if not await use_again(self._blocks, directory):
+            return False
+        self._note_reuse(directory)
+        await self._save()
+        return True
+
+    def _note_reuse(self, directory: BlockDirectory) -> None:
+        record = self._records.get(directory.disk.id)
+        if record is not None and record.state == JobState.FINISHED:
+            record.lost_blocks, record.lost_file_count, record.lost_files = 0, 0, []
+            self._end(record, JobState.CANCELED, None)
+
+    def _start_recovery(self, work: Callable[[], Awaitable[object]]) -> None:
+        async def run() -> None:
+            await work()
+
+        async def finish(state: JobState, error: str | None) -> None:
+            """The loss, if it remains, is reported by the health checks."""
+
+        self._runner.start_job(Job("Search of an emptied disk", run, finish))
+
+    def _is_worth_using(self, directory: BlockDirectory) -> bool:
+        id = directory.disk.id
+        return directory.is_emptied and id not in self._running and self.may_have_lost_blocks(id)
+
+    async def _recover(self) -> bool:
+        """Use the emptied directories again that are connected and may have lost blocks. Return
+        whether there was one."""
+        is_found = False
+        for each in self._blocks.directories:
+            try:
+                async with self._changing:
+                    is_found |= self._is_worth_using(each) and await self._use_again(each)
+            except NodeError as error:
+                log.warning("%s is not searched for lost blocks: %s", each.path, error.message)
+        if is_found:
+            await find_lost_blocks(self._healers.queue)
+        return is_found
+
+    async def _run(self, emptying: Emptying) -> None:
+        await emptying.run()
+        if emptying.record.is_gone and emptying.record.lost_blocks and await self._recover():
+            await emptying.run()
 
     async def _interrupt(self, source: BlockDirectory) -> bool:
         if (running := self._running.get(source.disk.id)) is not None:
@@ -256,7 +343,8 @@ class EmptyingJobs:
             percent = min(100 * emptying.done_bytes // max(record.total_bytes, 1), 100)
             return f"{source.path}: {emptying.obstacle or f'{emptying.phase}, {percent}%'}"
 
-        job = Job("Disk emptying", emptying.run, partial(self._finish, emptying), progress=progress)
+        run, finish = partial(self._run, emptying), partial(self._finish, emptying)
+        job = Job("Disk emptying", run, finish, progress=progress)
         self._running[record.disk] = emptying, job
         self._runner.start_job(job)
 
