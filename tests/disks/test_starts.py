@@ -284,6 +284,7 @@ async def test_an_emptied_disk_is_neither_needed_nor_used_until_it_is_made_new(b
         await box.assert_stored(FIRST, LATER)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_mount_point", [True, False])
 async def test_a_blank_disk_at_the_path_of_an_emptied_one_is_new(box, is_mount_point, monkeypatch):
     async with box.running():

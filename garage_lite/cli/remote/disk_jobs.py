@@ -145,7 +145,7 @@ def _outcome(job: DiskJob) -> list[str]:
         lines += [f"  {name}" for name in job["lostFiles"]]
         lines.append(_FROM_BACKUP)
         lines += [f"If this disk turns up, or an emptied one had them: {_USE_AGAIN}"] * job["gone"]
-    if job["error"]:
+    if job.get("error"):
         lines.append(f"Do not erase the disk. {job['error']} To use it again: {_USE_AGAIN}")
     for each in job["stillUsed"]:
         remedy = _REMEDIES[each["role"]].format(each["path"])

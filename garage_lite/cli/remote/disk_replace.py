@@ -21,6 +21,7 @@ from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.run import with_node
 from garage_lite.config import find_config_file
 from garage_lite.config.paths import absolute_path
+from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.causes import explaining
@@ -70,7 +71,28 @@ def cancel(context: Context) -> int:
         return 0
     if source is not None and disk_appliance.cancel(context, source, context.values["disk"]):
         return 0
-    return int(asyncio.run(with_node(disk_jobs.cancel, context)))
+    if source is not None:
+        return int(asyncio.run(with_node(partial(_cancel, source), context)))
+    code = int(asyncio.run(with_node(disk_jobs.cancel, context)))
+    print("Make sure that data_dir in the node's garage.toml still lists it.")
+    return code
+
+
+async def _cancel(source: str, context: Context, api: Api) -> int:
+    """The end of its job may have taken the directory out of garage.toml, so put it back."""
+    await disk_jobs.cancel(context, api)
+    text = _read(source)
+    listed = disk_plan.directories(text)[1]
+    unlisted = [
+        DataDirectory(each["path"])
+        for each in (await api.on_node("ListDisks"))["disks"]
+        if "data" in each["roles"]
+        and is_within(each["path"], context.values["disk"])
+        and each["path"] not in (one.path for one in listed)
+    ]
+    if unlisted:
+        _edit(source, [("", "data_dir", disk_plan.data_dir_value(Host(), text, listed + unlisted))])
+    return 0
 
 
 def status(context: Context) -> int:

@@ -394,6 +394,7 @@ async def check_recovered(box):
     await asyncio.sleep(90)
     await box.check()
     assert not list(box.node.store.marked_lost()) and box.status().state is JobState.CANCELED
+    assert not any(each.record.lost_file_count for each in box.jobs.statuses())
     await (await Box.open(await box.close(), OLD)).check()
 
 
@@ -405,11 +406,12 @@ def test_an_emptied_disk_supplies_what_was_lost_with_the_new_one(is_listed):
             box = await Box.open(await box.close(), {"/new": 1, "/third": 1})
         box.new.is_gone = True
         await box.start("/new", is_gone=True)
-        lost = (await box.finished("/new")).record.lost_file_count
-        assert lost == (0 if is_listed else len(CONTENTS))
-        if not is_listed:
-            await asyncio.sleep(20)
-            assert "may still have them" in box.jobs.statuses()[0].error
+        assert (await box.finished("/new")).record.lost_file_count == len(CONTENTS)
+        await asyncio.sleep(20)
+        assert "may still have them" in box.jobs.statuses()[0].error
+        if is_listed:
+            await box.jobs.cancel(box.directory("/old"))
+        else:
             del everything["/new"]
             box = await Box.open(await box.close(), everything)
         await check_recovered(box)
@@ -458,11 +460,12 @@ def test_an_emptied_disk_is_used_again_while_the_new_one_is_missing(ending):
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_old_files_replace_damaged_blocks_before_they_are_removed():
     async def scenario():
         box = await replaced()
-        path, start = box.node.position(named(CONTENTS[0]))
-        box.sim.rot(path, start + 9)
+        at = box.files.index.location(named(CONTENTS[0]))
+        box.sim.rot(path := f"/new/packs/{at.pack.hex()}.pack", at.start + 9)
         assert not await box.node.store.is_readable(named(CONTENTS[0]))
         await box.jobs.cancel(box.directory("/old"))
         await asyncio.sleep(90)
@@ -481,6 +484,7 @@ def test_an_emptied_disk_that_is_listed_alone_is_used():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 def test_the_old_files_are_read_while_the_new_disk_is_missing():
     async def scenario():
         box = await Box.open(await filled())

@@ -69,18 +69,31 @@ async def heal(
             break
         took_s = (store.clock.monotonic_us() - begun_us) / 1e6
         await asyncio.sleep(max(POLL_SECONDS, REST_FACTOR * took_s))
+    await _note_losses(healers, record, missing, sample)
+
+
+async def _note_losses(
+    healers: Healers, record: EmptyingRecord, missing: int, sample: frozenset[BlockHash]
+) -> None:
+    record.healed_blocks = max(record.unreadable_blocks - missing, 0)
     names = (await healers.names_of(sample) or ()) if sample else ()
     record.lost_blocks, record.lost_file_count = missing, len(names)
     record.lost_files = list(names[:LOST_FILES_MAX])
 
 
-async def look_again(queue: ResyncQueue) -> None:
-    """Have the blocks that are marked as lost verified now, because some may be back."""
-    store = queue.store
+async def look_again(healers: Healers, records: Sequence[EmptyingRecord]) -> None:
+    """Find out which lost blocks a disk has brought back, and correct the outcomes of jobs."""
+    queue, store = healers.queue, healers.queue.store
+    while store.files.is_indexing:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_SECONDS)
     async for block in _marked(queue):
         if block in store.files.context.unreadable:
             await store.is_readable(block)
     queue.retry_soon()
+    missing, _, sample = await _survey(queue)
+    for record in records:
+        if missing < record.lost_blocks:
+            await _note_losses(healers, record, missing, sample)
 
 
 async def _marked(queue: ResyncQueue) -> AsyncIterator[BlockHash]:

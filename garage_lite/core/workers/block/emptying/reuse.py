@@ -6,7 +6,6 @@ worker indexes the others, as it does when a missing disk returns.
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 
 from garage_lite.core.block.markers import readable_id
@@ -15,8 +14,6 @@ from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.health.disks import STALL_SECONDS, DiskEvent
-from garage_lite.core.workers.block.emptying.healing import POLL_SECONDS, look_again
-from garage_lite.core.workers.block.resync import ResyncQueue
 
 
 async def use_again(blocks: PackedBlocks, directory: BlockDirectory) -> bool:
@@ -51,10 +48,3 @@ def _packs_if_connected(directory: BlockDirectory) -> list[bytes] | None:
     if readable_id(read_marker(files, directory.path).marker) != directory.id:
         return None
     return list_packs(files, directory.path)
-
-
-async def find_lost_blocks(queue: ResyncQueue) -> None:
-    """Wait until the packs are indexed, and have the lost blocks looked for. Raises NodeError."""
-    while queue.store.files.is_indexing:  # noqa: ASYNC110
-        await asyncio.sleep(POLL_SECONDS)
-    await look_again(queue)

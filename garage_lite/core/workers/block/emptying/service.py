@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.core.disk.block.directories import DISK_JOBS, BlockDirectory
 from garage_lite.core.disk.monitor import Disk, SmallState
@@ -20,7 +20,7 @@ from garage_lite.core.workers.block.emptying.copying import (
     single_file_bytes,
     takes_data,
 )
-from garage_lite.core.workers.block.emptying.healing import Healers
+from garage_lite.core.workers.block.emptying.healing import Healers, look_again
 from garage_lite.core.workers.block.emptying.job import Emptying
 from garage_lite.core.workers.block.emptying.record import (
     EmptyingRecord,
@@ -28,7 +28,7 @@ from garage_lite.core.workers.block.emptying.record import (
     decode_records,
     encode_records,
 )
-from garage_lite.core.workers.block.emptying.reuse import find_lost_blocks, use_again
+from garage_lite.core.workers.block.emptying.reuse import use_again
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 
@@ -259,7 +259,7 @@ class EmptyingJobs:
                 if not await self._use_again(source):
                     text = "The disk that was emptied is not at {path}. Connect it first."
                     raise InvalidArgument(coded("disk.job.not_connected", text, path=source.path))
-                self._start_recovery(partial(find_lost_blocks, self._healers.queue))
+                self._start_recovery(self._look_again)
                 return
             if source.disk.id not in self._running:
                 text = "{path} is not being emptied."
@@ -287,24 +287,24 @@ class EmptyingJobs:
         record = self._records.get(directory.disk.id)
         if record is not None and record.state == JobState.FINISHED:
             record.lost_blocks, record.lost_file_count, record.lost_files = 0, 0, []
+            record.needs_healing, record.unreadable_blocks, record.healed_blocks = False, 0, 0
             self._end(record, JobState.CANCELED, None)
 
-    def _start_recovery(self, work: Callable[[], Awaitable[object]]) -> None:
-        async def run() -> None:
-            await work()
-
+    def _start_recovery(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         async def finish(state: JobState, error: str | None) -> None:
             """The loss, if it remains, is reported by the health checks."""
 
-        self._runner.start_job(Job("Search of an emptied disk", run, finish))
+        self._runner.start_job(Job("Search of an emptied disk", work, finish))
 
     def _is_worth_using(self, directory: BlockDirectory) -> bool:
         id = directory.disk.id
         return directory.is_emptied and id not in self._running and self.may_have_lost_blocks(id)
 
-    async def _recover(self) -> bool:
-        """Use the emptied directories again that are connected and may have lost blocks. Return
-        whether there was one."""
+    async def _recover(self) -> None:
+        """Use the emptied directories again that are connected and may have lost blocks.
+
+        This is done only at startup, because they may have left garage.toml since.
+        """
         is_found = False
         for each in self._blocks.directories:
             try:
@@ -313,13 +313,11 @@ class EmptyingJobs:
             except NodeError as error:
                 log.warning("%s is not searched for lost blocks: %s", each.path, error.message)
         if is_found:
-            await find_lost_blocks(self._healers.queue)
-        return is_found
+            await self._look_again()
 
-    async def _run(self, emptying: Emptying) -> None:
-        await emptying.run()
-        if emptying.record.is_gone and emptying.record.lost_blocks and await self._recover():
-            await emptying.run()
+    async def _look_again(self) -> None:
+        await look_again(self._healers, list(self._records.values()))
+        await self._save()
 
     async def _interrupt(self, source: BlockDirectory) -> bool:
         if (running := self._running.get(source.disk.id)) is not None:
@@ -343,8 +341,7 @@ class EmptyingJobs:
             percent = min(100 * emptying.done_bytes // max(record.total_bytes, 1), 100)
             return f"{source.path}: {emptying.obstacle or f'{emptying.phase}, {percent}%'}"
 
-        run, finish = partial(self._run, emptying), partial(self._finish, emptying)
-        job = Job("Disk emptying", run, finish, progress=progress)
+        job = Job("Disk emptying", emptying.run, partial(self._finish, emptying), progress=progress)
         self._running[record.disk] = emptying, job
         self._runner.start_job(job)
 
