@@ -47,8 +47,8 @@ def lose_config(box):
 
 
 def hang(box):
-    """Opening a named pipe blocks like a disk that does not answer."""
-    (key,) = box.storage.glob("*/node_key")
+    """Opening a named pipe blocks like a disk that hangs after the start has tested it."""
+    (key,) = box.storage.glob("*/node_key.pub")
     kept = key.rename(box.directory / "key")
     os.mkfifo(key, 0o600)
     return lambda: kept.replace(key)
