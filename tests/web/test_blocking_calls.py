@@ -43,13 +43,12 @@ from tests.web.listener import listen
 ALLOWED: Final = {
     # Reading an uncached row takes a few KiB of an SSTable, usually from the page cache.
     "read_at of a segment",
-    # Checking for a block's file is one directory lookup, under the block's lock.
-    "exists of a block",
-    # Checking for a packed block is one lookup in a directory that has few entries.
-    "file_size of a pack",
-    "open to read of a pack",
-    # This read gives up instead of waiting for the disk.
+    # These give up instead of waiting for the disk.
+    "open cached of a pack",
     "read_cached of a pack",
+    "read_cached of a segment",
+    # The kernel knows the size of an open file.
+    "size of a pack",
     # Checking free space takes microseconds, because the kernel tracks it in memory.
     "free_bytes of metalog",
 }
@@ -144,7 +143,7 @@ class WatchedFiles:
         self._files = files
 
     def open(self, path: str, mode: OpenMode) -> File:
-        call = "open to read" if mode is OpenMode.READ else "open"
+        call = {OpenMode.READ: "open to read", OpenMode.CACHED: "open cached"}.get(mode, "open")
         WATCH.saw(f"{call} of {kind_of(path)}")
         return cast(File, WatchedFile(self._files.open(path, mode), path))
 
