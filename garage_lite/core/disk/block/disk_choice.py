@@ -81,6 +81,10 @@ class DiskChoice:
     def order(self, affinity: Affinity) -> list[BlockDirectory]:
         """Return the directories in which a write may be tried, the best one first."""
         directories, current = self._io.directories, affinity.directory
+        if not self.has_choice:
+            (only,) = directories.values()
+            if only.weight and only.disk.state is DiskState.WORKING:
+                return [only]
         candidates = [
             Candidate(each.id, each.weight, each.disk.state, self.has_choice and each.disk.is_slow)
             for each in directories.values()
