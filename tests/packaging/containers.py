@@ -93,9 +93,12 @@ class Container:
     def launch(self) -> subprocess.Popen[bytes]:
         (self.directory / "config.json").write_text(json.dumps(self._specification()))
         run = [*self._runc, "run", "--pid-file=pid", self._name]
+        # runc passes on the signals that it gets, and Go preempts its own threads with SIGURG. An
+        # init that may not signal the node ends at the first one.
+        quiet = os.environ | {"GODEBUG": "asyncpreemptoff=1"}
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
-                run, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                run, cwd=self.directory, env=quiet, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
         return self.process
 
