@@ -117,16 +117,18 @@ def test_a_disk_that_is_gone_is_removed_and_its_files_are_named(
         look(page, "remove-lost")
         lost = client.ask("GET", "/api/box/disk-job")["job"]["report"]["lostFiles"]
         assert all(page.get_by_text(name, exact=True).count() for name in lost)
+        unreadable = [n for n in names if client.call("GET", path, key=n).status != 200]
+        assert unreadable and sorted(lost) == sorted(f"photos/{name}" for name in unreadable)
+        assert f'data_dir = "{box.storage}/data"' in box.config.read_text()
         mount = next((tmp_path / "srv").iterdir())
         (tmp_path / "unplugged").rename(mount / "garage-lite")
         page.goto(f"{box.url}/disks")
         expect(page.get_by_role("radio", name="will be erased")).to_be_visible()
         page.get_by_role("radio", name="will be kept").check()
         page.get_by_role("button", name="Add this disk").click()
-        expect(page.get_by_role("alert")).to_contain_text("Erase the disk to use it again")
-    unreadable = [n for n in names if client.call("GET", path, key=n).status != 200]
-    assert unreadable and sorted(lost) == sorted(f"photos/{name}" for name in unreadable)
-    assert f'data_dir = "{box.storage}/data"' in box.config.read_text()
+        restart(box)
+    client = Client(box)
+    until(lambda: all(client.call("GET", path, key=n).status == 200 for n in unreadable), 90)
 
 
 def test_a_node_that_does_not_start_is_repaired_on_its_new_disk(
