@@ -75,7 +75,8 @@ def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) 
     run_on(test)
 
 
-def test_a_node_is_emptied_side_by_side() -> None:
+@pytest.mark.parametrize(("seed", "round_trips"), [(2, 120), (3, 120), (7, 160)])
+def test_a_node_is_emptied_side_by_side(seed: int, round_trips: int) -> None:
     async def test(cluster: Cluster) -> None:
         await at(cluster, 0, lambda node: put_many(node, 200, 4000))
         old, new = cluster.nodes[2], cluster.add_node()
@@ -85,10 +86,12 @@ def test_a_node_is_emptied_side_by_side() -> None:
                 await cluster.change_layout(0, [0, 1, 3])
                 await asyncio.sleep(120)
             # It takes 90 to 140, depending on the seed. There are 200 blocks.
-            await within(160, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600))
+            await within(
+                round_trips, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600)
+            )
         assert len(stored_blocks(new)) == 200
 
-    run_on(test)
+    run_on(test, seed=seed)
 
 
 def test_a_replaced_node_keeps_its_copies_until_the_new_one_knows_of_them() -> None:

@@ -16,7 +16,7 @@ from tests.core.blocks_on_disk import named
 from tests.sim.harness.loop import run
 
 SEEDS = range(4)
-STATES_MIN = 7_500 // len(SEEDS)
+STATES_MIN = 8_000 // len(SEEDS)
 
 
 async def _every_state(seed: int) -> int:
@@ -24,7 +24,7 @@ async def _every_state(seed: int) -> int:
     await world.script()
     assert not world.refused
     states = 0
-    for crash in world.files.crashes(seed, variants=14):
+    for crash in world.files.crashes(seed, variants=15):
         try:
             await check(crash.files, crash.marks, seed)
         except Exception as error:
