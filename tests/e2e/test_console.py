@@ -19,7 +19,7 @@ HOSTILE = [
     "\u202egnp.exe",
     "' onmouseover=alert(1) x='",
 ]
-FILES_BYTES = 64_000
+FILES_BYTES = 60_000
 
 pytestmark = pytest.mark.timeout(600)
 """The first test of a file starts a node and a browser, which is slow on a busy machine."""

@@ -23,6 +23,6 @@ form.addEventListener("submit", () => {
   if (!form.elements.place.value.startsWith("disk:")) return;
   const button = form.querySelector("button");
   button.disabled = true;
-  button.textContent = t("disk.preparing");
+  button.textContent = t("storage.preparing");
 });
 show();
