@@ -99,10 +99,13 @@ async def test_a_silent_node_sinks_at_once_and_is_lost_soon() -> None:
     async with nodes(2, ping_seconds=0.5) as (a, b):
         await a.running.connect_to(b.peer)
         await until_async(lambda: a.running.round_trip(b.id) < 0.1, MESH_SECONDS_MAX)
+        (first,) = a.running._links.links_to(b.id)
         await freeze(b)
         await until_async(lambda: a.running.round_trip(b.id) > 0.2, MESH_SECONDS_MAX)
         assert b.id in a.running.connected()
-        await until_async(lambda: b.id not in a.running.connected(), 5)
+        # A new link can be up between two polls, so the test watches the old one.
+        await until_async(lambda: first not in a.running._links.links_to(b.id), 5)
+        assert "stopped responding" in str(first.link.error)
 
 
 @pytest.mark.tier("medium")
@@ -129,8 +132,11 @@ async def test_a_half_open_link_is_noticed_and_replaced() -> None:
         try:
             await a.running.connect_to(Peer(b.id, await proxy.start(address_of(b))))
             await full_mesh([a, b])
+            ends = [*a.running._links.links_to(b.id), *b.running._links.links_to(a.id)]
             proxy.passing.clear()
-            await until_async(lambda: not a.running.connected() or not b.running.connected(), 5)
+            # A new link can be up between two polls, so the test watches the old one.
+            await until_async(lambda: all(end.link.closed.done() for end in ends), 5)
+            assert any("stopped responding" in str(end.link.error) for end in ends)
             await full_mesh([a, b])
             assert await a.can_call(b)
         finally:
