@@ -67,7 +67,7 @@ def test_unused_disks_are_found_without_touching_any() -> None:
         SimDisk("sdh", read_only=True),
         SimDisk("mmcblk1", tran="mmc"),
     )
-    box.is_free = box.read_start = None  # type: ignore[assignment]
+    box.is_free = box.read_start = None  # a call to either one fails the test
     assert [disk.name for disk in found.unused()] == ["sda", "sdb"]
     assert [words[0] for words in box.ran] == ["lsblk"]
 

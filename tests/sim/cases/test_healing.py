@@ -75,7 +75,7 @@ def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) 
     run_on(test)
 
 
-@pytest.mark.parametrize(("seed", "round_trips"), [(2, 120), (3, 120), (7, 160)])
+@pytest.mark.parametrize(("seed", "round_trips"), [(2, 120), (3, 120), (7, 141)])
 def test_a_node_is_emptied_side_by_side(seed: int, round_trips: int) -> None:
     async def test(cluster: Cluster) -> None:
         await at(cluster, 0, lambda node: put_many(node, 200, 4000))

@@ -115,7 +115,7 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         nth += 5 if forever else 2
     assert tried > 50
     # In the other runs, the result of the failed call was also available another way.
-    assert refused > tried // 3
+    assert refused > tried // 2
 
 
 def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
