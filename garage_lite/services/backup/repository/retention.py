@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 COUNT_MAX: Final = 400
@@ -38,12 +38,19 @@ class Candidate(NamedTuple):
 def kept(candidates: Sequence[Candidate], policy: Retention) -> list[int]:
     """Return the positions of the generations to keep, given all of them, newest first.
 
-    Only complete generations count, so incomplete ones never displace them. An incomplete one is
-    kept while it is among the `last` newest of all. The order is that in which the generations
-    were made, so a wrong clock can't make an older one the newest.
+    The policy is applied twice: to the complete generations alone, so that incomplete ones never
+    displace them, and to all generations, so that history goes on while runs are incomplete. An
+    incomplete generation therefore expires when a complete one in its place would. The order is
+    that in which the generations were made, so a wrong clock can't make an older one the newest.
     """
-    complete = [at for at, each in enumerate(candidates) if each.is_complete]
-    keep = {*range(min(policy.last, len(candidates))), *complete[: policy.last]}
+    times = {at: each.made_ms for at, each in enumerate(candidates)}
+    complete = {at: made_ms for at, made_ms in times.items() if candidates[at].is_complete}
+    return sorted(_chosen(times, policy) | _chosen(complete, policy))
+
+
+def _chosen(times: Mapping[int, int], policy: Retention) -> set[int]:
+    """`times` has the time of each generation by its position, newest first."""
+    keep = set(list(times)[: policy.last])
     periods: list[tuple[int, Callable[[datetime.date], Hashable]]] = [
         (policy.daily, lambda day: day),
         (policy.weekly, lambda day: day.isocalendar()[:2]),
@@ -51,8 +58,8 @@ def kept(candidates: Sequence[Candidate], policy: Retention) -> list[int]:
     ]
     for count, period_of in periods:
         newest: dict[Hashable, int] = {}
-        for at in complete:
-            days = min(max(candidates[at].made_ms // 86_400_000, 0), _DAYS_MAX)
+        for at, made_ms in times.items():
+            days = min(max(made_ms // 86_400_000, 0), _DAYS_MAX)
             newest.setdefault(period_of(_EPOCH + datetime.timedelta(days)), at)
         keep.update(list(newest.values())[:count])
-    return sorted(keep)
+    return keep

@@ -45,21 +45,33 @@ def test_many_runs_in_one_day_displace_no_earlier_day():
 
 
 @pytest.mark.parametrize("policy", [Retention(), ONLY_THE_LAST])
-def test_incomplete_runs_displace_no_complete_one(policy):
+def test_incomplete_runs_have_the_same_history_and_displace_no_complete_one(policy):
     before = after_runs(daily(100), policy)
     runs = [Candidate(day * DAY_MS, False) for day in range(100, 500)]
-    assert after_runs(runs, policy, before) == [*runs[::-1][: policy.last], *before]
+    history = [each._replace(is_complete=False) for each in after_runs(daily(500), policy)]
+    assert after_runs(runs, policy, before) == [*history, *before]
+
+
+def test_incomplete_generations_expire_once_runs_are_complete_again():
+    runs = [Candidate(day * DAY_MS, day >= 40) for day in range(440)]
+
+    def incomplete_days(days):
+        found = after_runs(runs[:days], Retention())
+        return [each.made_ms // DAY_MS for each in found if not each.is_complete]
+
+    assert incomplete_days(42) == [39, 38, 37, 36, 35, 31, 30, 24]
+    assert incomplete_days(100) == [30]  # Nothing else has the state of January.
+    assert incomplete_days(440) == []
 
 
 @given(POLICIES, st.lists(st.tuples(st.integers(1, 24 * 20), st.booleans()), max_size=40))
-def test_pruning_after_each_run_keeps_the_same_complete_ones_as_pruning_once(policy, steps):
+def test_pruning_after_each_run_keeps_the_same_as_pruning_once(policy, steps):
     runs, now = [], 0
     for hours, is_complete in steps:
         now += hours * HOUR_MS
         runs.append(Candidate(now, is_complete))
     once = [runs[::-1][at] for at in kept(runs[::-1], policy)]
-    stepwise = after_runs(runs, policy)
-    assert [c for c in stepwise if c.is_complete] == [c for c in once if c.is_complete]
+    assert list(after_runs(runs, policy)) == once
 
 
 @given(POLICIES, st.lists(st.builds(Candidate, st.integers(-(2**63), 2**63), st.booleans())))
@@ -67,7 +79,7 @@ def test_with_any_clock_the_last_ones_are_kept_and_the_number_is_bounded(policy,
     found = kept(candidates, policy)
     complete = [at for at, each in enumerate(candidates) if each.is_complete]
     assert {*range(len(candidates))[: policy.last], *complete[: policy.last]} <= set(found)
-    assert len(found) <= policy.last + sum(policy)
+    assert max(len(set(found) & set(complete)), len(set(found) - set(complete))) <= sum(policy)
 
 
 @pytest.mark.parametrize("numbers", [(0, 1, 1, 1), (1, -1, 0, 0), (1, 401, 0, 0), (1.5, 0, 0, 0)])
