@@ -151,6 +151,15 @@ class FriendBackend:
         """Return the newest of the versions that the host has of a file before a time."""
         return await self._call(protocol.HISTORY, [name, before_us], protocol.read_history)
 
+    async def damaged_files(self) -> list[str]:
+        """Implements `ReportsDamage`. An older host reports nothing."""
+        try:
+            return await self._call(protocol.DAMAGED, None, protocol.read_names)
+        except BackupFailed as error:
+            if getattr(error.__cause__, "code", None) == "NoSuchEndpoint":
+                return []
+            raise
+
     async def _call(self, endpoint: str, payload: Any, read: Callable[[Any], T]) -> T:
         async def call(link: FriendLink) -> T:
             reply = await link.session.call(endpoint, payload, timeout=protocol.STALL_SECONDS)

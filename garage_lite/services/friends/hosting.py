@@ -43,6 +43,7 @@ from garage_lite.core.wire.mux import BUSY, WINDOW_BYTES, PeerFailed
 from garage_lite.node import Node
 from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.services.friends import protocol
+from garage_lite.services.friends.damage import DamagedFiles
 from garage_lite.services.friends.protocol import PAGE_FILES, VAULT_DAYS, Selector, Status
 
 BUCKET_PREFIX: Final = "friend-"
@@ -143,6 +144,7 @@ class GuestFiles:
         self._node = node
         self._bucket_id = bucket_id
         self._writes = 0
+        self._damaged = DamagedFiles(node)
         self.handlers: dict[str, Handler] = {
             protocol.STATUS: self._serve_status,
             protocol.READ: self._serve_read,
@@ -150,6 +152,7 @@ class GuestFiles:
             protocol.REMOVE: self._serve_remove,
             protocol.LIST: self._serve_list,
             protocol.HISTORY: self._serve_history,
+            protocol.DAMAGED: self._serve_damaged,
         }
 
     @property
@@ -258,6 +261,9 @@ class GuestFiles:
             if files or page.next is None:
                 return files
             after = page.entries[-1].key
+
+    async def _serve_damaged(self, request: RpcRequest) -> Any:
+        return await self._damaged.names(self.bucket.id)
 
     async def _serve_history(self, request: RpcRequest) -> Any:
         name, before_us = protocol.history_request(request.payload)

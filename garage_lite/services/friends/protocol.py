@@ -7,6 +7,7 @@
     friend/remove   name -> nil
     friend/list     prefix, after, selector -> [[name, size], ...], empty at the end
     friend/history  name, time -> [[version, size or nil if removed], ...], newest first
+    friend/damaged  nil -> [name, ...] of files that the host knows to be damaged
 
 A selector is nil for the current version of a file, a version id, or a time. A time selects the
 first version of a file if it was written before then, even if it was replaced or removed since.
@@ -31,6 +32,8 @@ WRITE: Final = "friend/write"
 REMOVE: Final = "friend/remove"
 LIST: Final = "friend/list"
 HISTORY: Final = "friend/history"
+DAMAGED: Final = "friend/damaged"
+"""Release cd694862 does not know this call."""
 
 EXPIRED: Final = "InvitationExpired"
 USED: Final = "InvitationUsed"
@@ -168,6 +171,12 @@ def read_history(payload: Any) -> list[Version]:
     if not isinstance(payload, list) or len(payload) > PAGE_FILES:
         raise _invalid("a history")
     return [read_version(each) for each in payload]
+
+
+def read_names(payload: Any) -> list[str]:
+    if not isinstance(payload, list) or len(payload) > PAGE_FILES or not all(map(is_name, payload)):
+        raise _invalid("a list of names")
+    return payload
 
 
 def read_files(payload: Any, prefix: str, after: str) -> list[tuple[str, int]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from garage_lite.core.ports import Buffer
 from garage_lite.services.backup.errors import BackupFailed as BackupFailed
@@ -55,4 +55,13 @@ class Backend(Protocol):
 
     async def remove(self, name: str) -> None:
         """Remove a file, if it exists."""
+        ...
+
+
+@runtime_checkable
+class ReportsDamage(Protocol):
+    """A backend whose destination checks its own disk."""
+
+    async def damaged_files(self) -> Sequence[str]:
+        """Return some files that it claims are damaged. That proves nothing about any file."""
         ...
