@@ -222,6 +222,9 @@ MEMORY_BLOCKS_OUT: Final = 2 * MIB
 MEMORY_STRAGGLERS: Final = 3 * MIB
 """Acknowledged blocks that are still in flight to a slow node. See core/cluster/block/sender.py."""
 
+BACKUP_JOBS_MAX: Final = 3
+"""The runs, checks and restores that are active at once. Each has threads, a temporary database
+and a part of the buffers. Three allow a disk and a friend beside a destination that hangs."""
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
 """Blocks that a backup reads at once."""
 BACKUP_PACK_BYTES: Final = 8 * MIB

@@ -16,7 +16,7 @@ from garage_lite.services.backup.history import NodeHistory
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Claimant
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot, take_snapshot
+from garage_lite.services.backup.snapshot import NO_LAYOUT, Snapshot
 from garage_lite.services.backup.source import (
     BackupSource,
     Metadata,
@@ -47,7 +47,7 @@ async def node_claimant(host: Host, node: Node) -> Claimant:
 async def node_source(
     host: Host, node: Node, hostname: str, console_directory: str, note: Note
 ) -> AsyncIterator[BackupSource]:
-    """Serve as the source of one backup. The caller must not open two at a time.
+    """Serve as the source of one backup. Several may be open at a time.
 
     `note` changes the node's record of its backups. A single node deletes no block until the end.
     Raises BackupFailed.
@@ -64,7 +64,9 @@ async def node_source(
             return
 
         async def open_metadata() -> Metadata:
-            return await run(Metadata, host, await take_snapshot(host, node, run), stack)
+            snapshot = Snapshot(host, node)
+            stack.callback(snapshot.discard)
+            return await run(Metadata, host, await snapshot.take(run), stack)
 
         async def read_block(block: BlockHash) -> StoredBlock | None:
             try:
@@ -87,6 +89,5 @@ async def node_source(
         async def read_blocks(blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
             return [await read_block(block) for block in blocks]
 
-        stack.callback(discard_snapshot, host, node.config.metadata_dir)
         with store.leases.hold_all_blocks():
             yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

@@ -48,8 +48,12 @@ def stalled_run(machine, folder):
     return running
 
 
+def snapshots(machine):
+    return list(machine.directory.glob("meta/backup-snapshot*"))
+
+
 def test_a_killed_command_ends_the_run(machine):
-    folder, snapshot = machine.usb / "backup", machine.directory / "meta/backup-snapshot"
+    folder = machine.usb / "backup"
     machine.cli("backup", "create", str(folder))
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
     machine.call("PUT", "new", os.urandom(2_000_000))
@@ -57,18 +61,18 @@ def test_a_killed_command_ends_the_run(machine):
     assert refused.returncode == 1 and "Not a directory" in refused.stderr
     with stalled_run(machine, folder) as running:
         try:
-            assert snapshot.exists()
+            assert snapshots(machine)
             refused = command("backup", "verify", folder)
             assert refused.returncode == 1 and "in use by another backup" in refused.stderr
         finally:
             running.kill()
     until(lambda: not admin(machine, "GET", "GetBackupStatus")[1]["isRunning"])
-    assert not snapshot.exists()
+    assert not snapshots(machine)
     assert "0 objects" in command("backup", "verify", folder, check=True).stdout
 
 
 def test_a_killed_node_fails_the_command_and_removes_its_snapshot(machine):
-    folder, snapshot = machine.usb / "backup", machine.directory / "meta/backup-snapshot"
+    folder = machine.usb / "backup"
     machine.call("PUT", "new", os.urandom(50_000))
     with stalled_run(machine, folder) as running:
         try:
@@ -79,7 +83,7 @@ def test_a_killed_node_fails_the_command_and_removes_its_snapshot(machine):
             assert running.wait(60) == 1
         finally:
             running.kill()
-    until(lambda: not snapshot.exists())
+    until(lambda: not snapshots(machine))
 
 
 def test_a_node_imports_no_backup_engine_until_it_is_used():

@@ -41,7 +41,7 @@ async def test_a_restored_node_has_its_objects_key_and_settings():
         assert other.read(path) == host.read(path)
     assert (done.generation.summary.objects, done.generation.summary.hostname) == (4, "attic")
     assert done.node == host.read("/node/meta/node_key.pub").hex()
-    assert not host.files.exists("/node/meta/backup-snapshot")
+    assert not [name for name in host.files.names("/node/meta") if "backup-snapshot" in name]
 
 
 @pytest.mark.tier("medium")
