@@ -258,4 +258,10 @@ def _setting_rows(destination: Json) -> list[Row]:
     if checked := destination["lastVerification"]:
         label = "Last sample:" if checked["isSample"] else "Last verified:"
         rows.append((label, f"{format_time(checked['at'])}: {checked['error'] or 'intact'}"))
+    if check := destination.get("check"):
+        share = 100 * check["checkedBytes"] // max(check["totalBytes"], 1)
+        part = f"{share}% of {format_size(check['totalBytes'])}"
+        rows.append(("Checked:", f"{part} since {format_time(check['startedAt'])}"))
+        if check["lastCompletedAt"]:
+            rows.append(("All checked:", format_time(check["lastCompletedAt"])))
     return rows

@@ -6,7 +6,7 @@ backup folder reads, so that such a release still starts after an update is roll
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
@@ -29,7 +29,8 @@ RETRY_SECONDS: Final = 3600
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
 SAMPLE_SECONDS: Final = 86_400
-"""Interval at which a sample of a backup is read back. After an error, a quarter."""
+"""Interval at which the next part of a backup is read back. After an error, a quarter."""
+SAMPLE_BYTES_MIN: Final = 16 << 20
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -55,11 +56,57 @@ class FailedRun(NamedTuple):
 
 
 class Verification(NamedTuple):
-    """The result of reading a scheduled backup, or a sample of it."""
+    """The result of reading a scheduled backup, or the daily part of it."""
 
     at_ms: int
     error: str | None
     is_sample: bool = False
+
+
+class CheckPass(NamedTuple):
+    """One pass over all packs of a backup, in the order of their names. New fields go last."""
+
+    backup: str
+    """The id of the backup, because disks may take turns at one address."""
+    began_ms: int
+    position: bytes | None = b""
+    """The name of the last pack that was read, or None once the pass has ended."""
+    checked: int = 0
+    """The size of the packs up to the position."""
+    total: int = 0
+    due: int = 0
+    """The bytes that are left of today's share."""
+    is_clean: bool = True
+    """Whether it has found no new damage."""
+    ended_ms: int | None = None
+    """The end of the last whole pass."""
+
+    @classmethod
+    def unpack(cls, fields: Sequence[Any]) -> CheckPass:
+        return cls(*fields[: len(cls._fields)])
+
+
+def pass_days(address: str) -> int:
+    """Return the number of daily checks that read a whole backup.
+
+    With 2 TB, each reads 22 GB from a disk, or 5.5 GB from a friend, which takes 73 minutes at
+    10 Mbps. Providers charge for downloads, so an S3 server gets the longest time: 82 GB a month.
+    """
+    if address.startswith("/"):
+        return 90
+    return 365 if address.startswith(FRIEND_PREFIX) else 730
+
+
+def check_share(address: str, total: int, last_ms: int | None, now_ms: int) -> int:
+    """Return how many of a backup's bytes to read now, if the last check ended at `last_ms`.
+
+    It follows the time between the checks, so a repeated one costs little. At most one missed day
+    is made up for, which also bounds the effect of a wrong clock.
+    """
+    day_ms = 1000 * SAMPLE_SECONDS
+    passed_ms = day_ms if last_ms is None or now_ms <= last_ms else now_ms - last_ms
+    share = -(-total * min(passed_ms, 2 * day_ms) // (day_ms * pass_days(address)))
+    return max(share, SAMPLE_BYTES_MIN)
 
 
 class Progress(NamedTuple):
@@ -118,6 +165,10 @@ class BackupSchedule(NamedTuple):
     bandwidth: str = ""
     is_requested: bool = False
     """Whether the owner has asked for a run that has not ended yet."""
+    check: CheckPass | None = None
+    """Where the daily check is. The backup's cache may know a later position."""
+    full_check: CheckPass | None = None
+    """The same for a requested verification that has not ended."""
 
     @property
     def is_folder(self) -> bool:
@@ -155,6 +206,8 @@ class BackupSchedule(NamedTuple):
             failure=found.failure and FailedRun(*found.failure),
             verification=found.verification and Verification(*found.verification),
             retention=tuple(found.retention),
+            check=found.check and CheckPass.unpack(found.check),
+            full_check=found.full_check and CheckPass.unpack(found.full_check),
         )
 
 

@@ -13,6 +13,7 @@ from garage_lite.core.health.backups import (
     Progress,
     ScheduleOptions,
     Verification,
+    pass_days,
 )
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.service import BackupService
@@ -151,6 +152,7 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         else _good(good_ms, schedule.objects, schedule.size, now_ms),
         "lastError": _failure(schedule.failure),
         "lastVerification": _verification(schedule.verification),
+        "check": _check(schedule),
         "isOverdue": schedule.is_overdue(now_ms),
         "state": state,
         "progress": _progress(backups.progress) if state in ("running", "verifying") else None,
@@ -170,6 +172,18 @@ def _failure(failure: FailedRun | None) -> dict[str, Any] | None:
     if failure is None:
         return None
     return {"at": format_date(failure.at_ms), "message": failure.message}
+
+
+def _check(schedule: BackupSchedule) -> dict[str, Any] | None:
+    if (found := schedule.check) is None:
+        return None
+    return {
+        "checkedBytes": found.checked,
+        "totalBytes": found.total,
+        "startedAt": format_date(found.began_ms),
+        "lastCompletedAt": format_optional_date(found.ended_ms),
+        "passDays": pass_days(schedule.address),
+    }
 
 
 def _verification(found: Verification | None) -> dict[str, Any] | None:

@@ -10,9 +10,12 @@ from garage_lite.core.health.backups import (
     DESTINATIONS_MAX,
     STATE_NAME,
     BackupRecord,
+    CheckPass,
     FailedRun,
     GoodBackup,
     Verification,
+    check_share,
+    pass_days,
 )
 from garage_lite.core.health.conditions import (
     BackupObservation,
@@ -116,3 +119,21 @@ def test_a_failure_that_began_before_an_update_continues():
     assert check(events, BackupObservation("/usb", "Full.")) == []
     (off,) = check(events)
     assert off.endswith("was turned off.") and "?" not in off
+
+
+@pytest.mark.parametrize(("address", "days"), [("/usb", 90), (FRIEND, 365), ("https://s/b", 730)])
+def test_the_daily_shares_add_up_to_the_backup_whatever_the_clock_says(address, days):
+    total, day = 2 * 10**12, 24 * HOUR_MS
+    share = check_share(address, total, 0, day)
+    assert (days - 1) * share < total <= days * share and pass_days(address) == days
+    assert check_share(address, total, None, 0) == check_share(address, total, 9 * day, 0) == share
+    assert check_share(address, total, 0, day // 4) == pytest.approx(share / 4)
+    assert check_share(address, total, 0, 10_000 * day) == pytest.approx(2 * share)
+    assert check_share(address, 10**9, 0, day) == 16 << 20
+
+
+def test_the_position_of_a_check_is_stored_and_may_gain_fields():
+    check = CheckPass("id", 5, b"name", 1, 2)
+    record = BOTH.changed(FRIEND, check=check, full_check=check._replace(position=None))
+    assert BackupRecord.load(record.rows().get).destinations == record.destinations
+    assert CheckPass.unpack([*check, "later"]) == check

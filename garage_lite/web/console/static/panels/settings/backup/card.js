@@ -9,6 +9,7 @@ import { parseRoute, to } from "../../../router.js";
 import { dateTime, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { AddDialog } from "./add.js";
+import { Checked } from "./checked.js";
 import { History, SettingsDialog } from "./history.js";
 import { RecoverySheet } from "./sheet.js";
 import { fetchStatus, LastGood, progressOf, titleOf, usePlaces } from "./summary.js";
@@ -68,6 +69,7 @@ function Destination({ entry, place, open, reload }) {
     ${needsForce && html`<p class="hint">${t("destination.force_how")}</p>`}
     ${lastVerification && (lastVerification.error || !needsForce) && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
       ${t(verdict, { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
+    <${Checked} check=${entry.check} />
     <${History} entry=${entry} />
     <div class="row">
       ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
