@@ -43,6 +43,15 @@ class FolderDisk(NamedTuple):
     files: Files
 
 
+class Waiting(NamedTuple):
+    """Makes reads wait for as long as the destination can't be reached."""
+
+    notify: Callable[[str], None]
+    """Receives the cause of an outage, and "" when it is over."""
+    from_start: bool = False
+    """Also wait for a destination that has not answered yet, as a job does after a restart."""
+
+
 @dataclass(frozen=True, slots=True)
 class Location:
     address: str
@@ -64,6 +73,7 @@ class Location:
     """Whether an intruder may have the secrets of the node that made the backup."""
     on: FolderDisk | None = field(default=None, repr=False, compare=False)
     """With it, calls fail once the folder's disk is not responding. A command waits instead."""
+    waiting: Waiting | None = field(default=None, repr=False, compare=False)
 
     @property
     def is_folder(self) -> bool:

@@ -19,7 +19,13 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.core.wire.send_queue import BULK
-from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.backend import (
+    BackupFailed,
+    DestinationFull,
+    DestinationUnreachable,
+    NotRecognized,
+    ReadRefused,
+)
 from garage_lite.services.backup.repository.pack import name_in
 from garage_lite.services.friends import protocol
 from garage_lite.services.friends.link import FriendLink, Links, NotKnown, is_refusal
@@ -37,6 +43,10 @@ _BUSY_TRIES_MAX: Final = 16
 _TRANSFER_SECONDS: Final = 7 * 24 * 3600.0
 """A transfer may be slow. It fails when it stalls."""
 _PIECE_BYTES: Final = 256 * KIB
+_STORAGE_CODES: Final = (
+    *("StorageFailed", "DiskIoFailed", "DamagedRow"),
+    *("BlockMissing", "BlockCorrupt", "ContentGone"),
+)
 
 
 class FriendBackend:
@@ -204,10 +214,12 @@ class FriendBackend:
             return DestinationFull(f"The disk of {self.address} is full.")
         if error.code == protocol.NO_SPACE:
             return no_space(self.address)
-        return self._failure(printable(error.message[:300]))
+        kind = DestinationUnreachable if error.status == 503 else BackupFailed
+        why = printable(error.message[:300])
+        return self._failure(why, ReadRefused if error.code in _STORAGE_CODES else kind)
 
-    def _failure(self, why: str) -> BackupFailed:
-        return BackupFailed(f"A call to {self.address} has failed: {why}")
+    def _failure(self, why: str, kind: type[BackupFailed] = BackupFailed) -> BackupFailed:
+        return kind(f"A call to {self.address} has failed: {why}")
 
 
 async def _read_piece(
@@ -248,8 +260,10 @@ def unreachable(address: str, error: Exception) -> BackupFailed:
             " Remove the friend and pair again."
         )
     if isinstance(error, NotKnown):
-        return BackupFailed(
+        return NotRecognized(
             f"{address} does not know this box. Your friend may have removed it, or another device"
             f" has that address now: {why}"
         )
-    return BackupFailed(f"{address} can't be reached. Ask your friend whether the box is on: {why}")
+    return DestinationUnreachable(
+        f"{address} can't be reached. Ask your friend whether the box is on: {why}"
+    )

@@ -27,6 +27,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
     DestinationFull,
+    DestinationUnreachable,
 )
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
@@ -99,7 +100,9 @@ class FolderBackend:
 
     def _check_present(self) -> None:
         if self._has_root and not any(self._files.exists(self._path(n)) for n in (ROOT, ROOT_COPY)):
-            raise BackupFailed(f"The backup in {self.address} is gone. Was its disk unplugged?")
+            raise DestinationUnreachable(
+                f"The backup in {self.address} is gone. Was its disk unplugged?"
+            )
 
     # --- the files
 

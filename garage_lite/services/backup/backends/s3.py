@@ -13,7 +13,12 @@ from garage_lite.core.ports import Buffer, Clock
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.location import Claimant, Location, NoBackup, split_s3_address
-from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.backend import (
+    BackupFailed,
+    DestinationFull,
+    DestinationUnreachable,
+    ReadRefused,
+)
 from garage_lite.services.backup.repository.pack import name_in
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
@@ -34,6 +39,14 @@ _CA_ADVICE: Final = (
     " update-ca-certificates, and restart the node."
 )
 _FULL_PHRASES: Final = ("quota is reached", "quota exceeded", "storage cap exceeded")
+
+
+def _kind_of(error: errors.RemoteError) -> type[BackupFailed]:
+    if isinstance(error, errors.ServerFailed | errors.Truncated):
+        return ReadRefused
+    if error.temporary:
+        return DestinationUnreachable
+    return NoBackup if isinstance(error, errors.BucketMissing) else BackupFailed
 
 
 class S3Backend:
@@ -61,9 +74,8 @@ class S3Backend:
                     f"{self.address} is full: {error.message} Free some space there or raise its"
                     " quota."
                 ) from error
-            kind = NoBackup if isinstance(error, errors.BucketMissing) else BackupFailed
             cause = error.message + _CA_ADVICE * isinstance(error, errors.BadCertificate)
-            raise kind(f"Can't use {self.address}: {cause}") from error
+            raise _kind_of(error)(f"Can't use {self.address}: {cause}") from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         with self._explaining_errors():

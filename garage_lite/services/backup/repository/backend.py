@@ -16,6 +16,18 @@ class DestinationFull(BackupFailed):
     """The destination has no room for a file."""
 
 
+class DestinationUnreachable(BackupFailed):
+    """The destination is disconnected, stalls or fails. The same call may succeed later."""
+
+
+class ReadRefused(DestinationUnreachable):
+    """The destination answers, but fails. That may concern only the file that was asked for."""
+
+
+class NotRecognized(DestinationUnreachable):
+    """The box at a friend's address does not know this one. That lasts unless it is starting."""
+
+
 class BackupDamaged(BackupFailed):
     """Something that the backup needs is missing or altered."""
 
