@@ -237,11 +237,13 @@ BACKUP_RANGE_BYTES: Final = 2 * MIB
 BACKUP_SCRATCH_BYTES: Final = 2 * MIB
 """The cache of a backup's temporary database. A query may take as much to sort, and again for a
 temporary table."""
+BACKUP_CACHE_BYTES: Final = 512 * KIB
+"""The pages of a backup's cache file that one job keeps in memory."""
 MEMORY_BACKUP: Final = (
     (2 * MEMORY_MEMTABLE + 2 * MIB)
     + (BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_BYTES + BACKUP_METADATA_PACK_BYTES)
     + BACKUP_BLOCK_BYTES
-    + 3 * BACKUP_SCRATCH_BYTES
+    + (3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES)
 )
 """A backup: the unflushed rows and the caches of a single node's snapshot, the packs that it
 writes, the blocks that it reads, and its temporary database.

@@ -9,6 +9,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     location       the address of a destination, and what opens it
     roots          decides which root counts, and whether a node may replace it
     opening        connects to a destination, locks it and opens its backup
+    caches         where a node keeps the cache of each backup
     format1        reads and converts the folders of format 1
     generations    chooses a generation, and removes what none needs
     host           locks, mount points and file ownership

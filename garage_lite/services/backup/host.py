@@ -60,6 +60,26 @@ class Host:
         """Return a place for large temporary files. /tmp is often in memory."""
         return os.environ.get("TMPDIR") or "/var/tmp"
 
+    def cache_folder(self, path: str, *, create: bool = True) -> str | None:
+        """Return the real path of a folder for SQLite's files, or None if there is none.
+
+        Its parent is never created, because its disk may be unplugged, and another user's parent is
+        returned as it is. Raises OSError.
+        """
+        parent = parent_of(path)
+        if not os.path.isdir(parent) or not self.may_write(parent):
+            return None
+        if not self.owns(parent):
+            return parent if create else None
+        if create:
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(path, 0o700)
+        return path if os.path.isdir(path) else None
+
+    def owns(self, path: str) -> bool:
+        """Root must open no file that another user could replace with a link."""
+        return bool(os.geteuid()) or not os.stat(path).st_uid
+
     def resolve(self, path: str) -> str:
         """Return the absolute path without symbolic links."""
         return os.path.realpath(path)

@@ -18,6 +18,7 @@ from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 if TYPE_CHECKING:
     from garage_lite.core.disk.monitor import Disk
     from garage_lite.core.ports import Files
+    from garage_lite.services.backup.caches import Caches
     from garage_lite.services.backup.repository.root import Owner
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 
@@ -74,6 +75,8 @@ class Location:
     on: FolderDisk | None = field(default=None, repr=False, compare=False)
     """With it, calls fail once the folder's disk is not responding. A command waits instead."""
     waiting: Waiting | None = field(default=None, repr=False, compare=False)
+    cache: Caches | None = field(default=None, repr=False, compare=False)
+    """Without it, each job reads the backup's whole index into a temporary file."""
 
     @property
     def is_folder(self) -> bool:

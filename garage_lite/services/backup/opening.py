@@ -25,7 +25,8 @@ from garage_lite.services.backup.repository.backend import (
     DestinationFull,
     WrongPassphrase,
 )
-from garage_lite.services.backup.repository.blobs import READS_MAX, Blobs
+from garage_lite.services.backup.repository.blobs import READS_MAX, Blobs, open_blobs
+from garage_lite.services.backup.repository.cache import open_cache
 from garage_lite.services.backup.repository.keys import Keys, WrappedKey
 from garage_lite.services.backup.repository.pack import PACKS
 from garage_lite.services.backup.repository.retention import Retention
@@ -37,7 +38,6 @@ from garage_lite.services.backup.repository.root import (
     Root,
     encode_root,
 )
-from garage_lite.services.backup.repository.scratch import open_scratch
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.backends.s3 import S3Backend
@@ -53,6 +53,8 @@ __all__ = [
 ]
 
 _COPIES: Final = (ROOT, ROOT_COPY)
+_HEADER_BYTES: Final = 512
+"""So much of a root includes its checksum."""
 
 
 class _Destination:
@@ -72,8 +74,25 @@ class _Destination:
         return Keys.unwrap(wrapped, self.location.passphrase or "")
 
     async def read_copies(self) -> dict[str, bytes | None]:
-        found = await gather_or_cancel(self.backend.read(n, 0, ROOT_BYTES_MAX) for n in _COPIES)
-        return dict(zip(_COPIES, found, strict=True))
+        return dict(zip(_COPIES, await gather_or_cancel(map(self._read, _COPIES)), strict=True))
+
+    async def _read(self, name: str) -> bytes | None:
+        """An off-site copy is not downloaded again while its checksum is the same."""
+        known = self.copies.get(name) if self.folder is None else None
+        if known and await self.backend.read(name, 0, _HEADER_BYTES) == known[:_HEADER_BYTES]:
+            return known
+        return await self.backend.read(name, 0, ROOT_BYTES_MAX)
+
+    @contextlib.asynccontextmanager
+    async def blobs(self, keys: Keys, backup: str, **options: bool) -> AsyncIterator[Blobs]:
+        """A backup without an id is of format 1 or has lost its root, and gets no lasting cache."""
+        caches = self.location.cache if backup else None
+        name = keys.name_of(backup.encode(errors="surrogatepass"))
+        async with (
+            open_cache(caches, self.location.address, name) as cache,
+            open_blobs(self.backend, keys, cache, self.run, **options) as blobs,
+        ):
+            yield blobs
 
     async def find_root(self) -> roots.Found | None:
         self.copies = await self.read_copies()
@@ -123,11 +142,14 @@ async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination
 class Repository:
     """An open backup."""
 
-    def __init__(self, destination: _Destination, found: roots.Found, blobs: Blobs) -> None:
+    blobs: Blobs
+    """It is missing in a backup that was claimed without `load`."""
+
+    def __init__(self, destination: _Destination, found: roots.Found) -> None:
         self._destination = destination
         self.host, self.location, self.run = destination.host, destination.location, destination.run
         self.backend, self.folder = destination.backend, destination.folder
-        self.root, self.keys, self.blobs = found.root, found.keys, blobs
+        self.root, self.keys = found.root, found.keys
         self.damaged_roots = found.damaged
         """The names of the copies of the root file that are damaged or missing."""
         self.is_new = False
@@ -218,18 +240,24 @@ def _unfinished(address: str) -> BackupFailed:
 
 
 @contextlib.asynccontextmanager
-async def open_repository(host: Host, location: Location) -> AsyncIterator[Repository]:
-    """Open a backup for reading. It has at least one generation."""
-    async with _connect(host, location) as destination, open_scratch() as scratch:
+async def open_repository(
+    host: Host, location: Location, *, trust_cache: bool = False
+) -> AsyncIterator[Repository]:
+    """Open a backup for reading. It has at least one generation.
+
+    With `trust_cache`, the destination is listed only once something seems to be missing.
+    """
+    async with _connect(host, location) as destination:
         found = await destination.intact_root()
         if destination.folder is not None:
             await destination.folder.lock_to_read()
             found = await destination.intact_root()
         if not found.root.generations:
             raise _unfinished(location.address)
-        blobs = Blobs(destination.backend, found.keys, scratch, destination.run)
-        await blobs.load()
-        yield Repository(destination, found, blobs)
+        repository = Repository(destination, found)
+        async with destination.blobs(found.keys, found.root.id, trust_cache=trust_cache) as blobs:
+            repository.blobs = blobs
+            yield repository
 
 
 @contextlib.asynccontextmanager
@@ -269,9 +297,7 @@ async def claim_repository(
             found = roots.Found(Root("", 0, claimant.owner, Retention()), keys, [], [])
         elif folder is not None:
             await folder.keep_owner()
-        scratch = await stack.enter_async_context(open_scratch())
-        blobs = Blobs(destination.backend, found.keys, scratch, destination.run)
-        repository = Repository(destination, found, blobs)
+        repository = Repository(destination, found)
         repository.is_new, repository._claimant = is_new, claimant
         if is_new:
             await repository.commit(found.root)
@@ -280,7 +306,8 @@ async def claim_repository(
             if load and not is_new:
                 await folder.recover()
         if load:
-            await blobs.load()
+            blobs = destination.blobs(found.keys, repository.root.id, to_write=True)
+            repository.blobs = await stack.enter_async_context(blobs)
         yield repository
 
 

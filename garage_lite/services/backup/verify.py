@@ -22,6 +22,7 @@ from garage_lite.services.backup.opening import Repository, open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.blobs import Blobs, Range, ranges_of, read_ahead
+from garage_lite.services.backup.repository.index import id_of
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.repository.tables import read_manifest
 
@@ -135,7 +136,7 @@ async def _has_changed(repository: Repository) -> bool:
     for directory in (pack.PACKS, pack.INDEXES):
         async for files in repository.backend.files(directory):
             for name in filter(None, (pack.name_in(path) for path, _ in files)):
-                if not await scratch.query("SELECT 1 FROM packs WHERE name = ?", name):
+                if not await scratch.query("SELECT 1 FROM packs WHERE id = ?", id_of(name)):
                     return True
                 listed += 1
     ((loaded,),) = await scratch.query("SELECT count(*) FROM packs")
@@ -204,13 +205,15 @@ async def _damaged_packs(repository: Repository) -> list[tuple[str, bool]]:
     Pruning replaces the others. It keeps such a pack, because a later read may succeed.
     """
     scratch = repository.blobs.scratch
-    suspects = await scratch.query("SELECT id FROM packs WHERE is_suspect LIMIT ?", NAMED_MAX)
+    suspects = await scratch.query(
+        "SELECT id FROM packs WHERE is_suspect AND kind < 2 LIMIT ?", NAMED_MAX
+    )
     if suspects:
         await mark(repository, repository.root.generations)
 
     def describe(number: int) -> tuple[str, bool]:
-        statement = "SELECT kind, name, contents FROM packs WHERE id = ?"
-        kind, name, contents = scratch.db.execute(statement, [number]).fetchone()
+        name, contents = repository.blobs.index.contents(number)
+        kind = contents[0]
         is_lacking = any(
             scratch.db.execute("SELECT 1 FROM needed WHERE blob = ?", [each.blob]).fetchone()
             for each in pack.entries(contents)
@@ -228,11 +231,11 @@ async def _check_sample(repository: Repository, meter: _Meter, sample_bytes: int
         return int.from_bytes(repository.host.entropy.token(8)) % count
 
     async def ranges() -> AsyncIterator[Range]:
-        readable = "FROM packs WHERE contents IS NOT NULL"
+        readable = "FROM packs JOIN contents USING (id)"
         ((count,),) = await blobs.scratch.query(f"SELECT count(*) {readable}")
         drawn, size = set[tuple[bytes, int]](), 0
         for _ in range(_DRAWS_MAX):
-            statement = f"SELECT name, kind, contents {readable} LIMIT 1 OFFSET ?"
+            statement = f"SELECT name, kind, data {readable} LIMIT 1 OFFSET ?"
             ((name, kind, contents),) = await blobs.scratch.query(statement, below(count))
             found = ranges_of(name, kind, pack.entries(contents))
             if found and (name, at := below(len(found))) not in drawn:

@@ -1,8 +1,13 @@
 """A single node on a simulated disk, with the means to back it up and restore it."""
 
 import contextlib
+import functools
 import random
+import shutil
+import tempfile
 import tomllib
+import weakref
+from pathlib import Path
 
 from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
@@ -72,6 +77,22 @@ class SimHost(Host):
 
     def keeping_owner(self, directory, names):
         return contextlib.nullcontext()
+
+    @functools.cached_property
+    def real_directory(self):
+        """SQLite can't use the simulated disk. The directory is removed with this object."""
+        path = tempfile.mkdtemp(prefix="garage-lite-cache-")
+        weakref.finalize(self, shutil.rmtree, path, ignore_errors=True)
+        return Path(path)
+
+    def cache_folder(self, path, *, create=True):
+        folder = self.real_directory / path.replace("/", "-")
+        if create:
+            folder.mkdir(exist_ok=True)
+        return str(folder) if folder.exists() else None
+
+    def cache_files(self):
+        return sorted(self.real_directory.glob("*/*.sqlite"))
 
     def resolve(self, path):
         return path

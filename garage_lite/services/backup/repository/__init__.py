@@ -5,7 +5,9 @@
     pack        the layout of a pack
     retention   decides which generations to keep
     backend     what a destination must be able to do
-    scratch     a temporary database, for what does not fit in memory
+    scratch     a job's temporary database, for what does not fit in memory
+    cache       what a node keeps of a backup between jobs
+    index       the cached list of files and blobs
     blobs       reads and adds blobs
     tables      stores tables of rows in blobs, as changes to the previous generation
     prune       removes the blobs that no generation needs

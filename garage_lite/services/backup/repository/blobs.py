@@ -1,11 +1,8 @@
 """Reads and adds the blobs of a backup. A blob is named by the BLAKE3 hash of its content.
 
-The index of all blobs is loaded into the scratch database, so memory use does not depend on their
-number. Every blob that is read is verified against its hash.
-
-    packs    each file below packs/ and indexes/
-    blobs    where each blob is; after a crash, one may be in two packs
-    needed   the blobs that the caller is about to copy, read or keep
+The index of all blobs is in the cache (`index.py`), so memory use does not depend on their number.
+Every blob that is read is verified against its hash. The job's own table `needed` has the blobs
+that the caller is about to copy, read or keep.
 """
 
 from __future__ import annotations
@@ -34,39 +31,42 @@ from blake3 import blake3
 from garage_lite.core.block.format import StoredBlock, compressed, plain_content
 from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import BACKUP_PACKS_IN_MEMORY, BACKUP_RANGE_BYTES, KIB, MIB
+from garage_lite.core.limits import (
+    BACKUP_PACKS_IN_MEMORY,
+    BACKUP_RANGE_BYTES,
+    BLOCK_BYTES_MAX,
+    KIB,
+    MIB,
+)
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
-from garage_lite.services.backup.repository.backend import Backend, BackupDamaged, BackupFailed
+from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
+from garage_lite.services.backup.repository.cache import GARBLED, Cache
+from garage_lite.services.backup.repository.index import Index
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Random
 from garage_lite.services.backup.repository.pack import Entry, Kind, PackBuilder
-from garage_lite.services.backup.repository.scratch import Scratch
 
 T = TypeVar("T")
 U = TypeVar("U")
 READS_MAX: Final = 4
 DAMAGED_NAMED_MAX: Final = 100
-FILES_MAX: Final = 1 << 22
-"""Ends a listing that would go on for ever. That many full packs hold 32 TiB."""
 _INDEX_BYTES_MAX: Final = 2 * MIB
-_FILE_BYTES_MAX: Final = 1 << 40
+_TAILS_MAX: Final = 256
+"""Reading so many packs' own tables of contents costs more than reading all index files again."""
+_LOADED: Final = "loaded"
 _GAP_BYTES: Final = 256 * KIB
 """Blobs that are at most this far apart are read in one request."""
 _PACK: Final = itemgetter(0, 1)
-_SCHEMA: Final = (
-    """CREATE TABLE packs (
-        id INTEGER PRIMARY KEY AUTOINCREMENT, name BLOB UNIQUE, kind, size,
-        is_indexed DEFAULT 0, is_suspect DEFAULT 0, contents)""",
-    """CREATE TABLE blobs (
-        blob, pack INTEGER, offset, length, compressed, PRIMARY KEY (blob, pack)) WITHOUT ROWID""",
-    "CREATE TABLE needed (blob PRIMARY KEY, position) WITHOUT ROWID",
-)
 _PLACES: Final = (
     "SELECT name, kind, blob, offset, length, compressed FROM blobs JOIN packs ON id = pack"
 )
+_ALL_PLACES: Final = _PLACES.replace("FROM blobs", "FROM entries")
+_ABSENT: Final = (
+    "SELECT blob FROM needed WHERE NOT EXISTS (SELECT 1 FROM blobs WHERE blobs.blob = needed.blob)"
+)
 NEEDED_COPIES: Final = """
-    SELECT blob, pack, offset, length, compressed, max(pack - (is_suspect << 40))
+    SELECT blob, pack, offset, length, compressed, max(pack - (is_suspect << 61))
     FROM needed CROSS JOIN blobs USING (blob) CROSS JOIN packs ON id = pack GROUP BY needed.blob
 """
 """One copy of each needed blob, if possible in a pack without known damage."""
@@ -156,52 +156,81 @@ def ranges_of(name: bytes, kind: int, entries: Iterable[Entry]) -> list[Range]:
 
 
 class Blobs:
-    """The blobs of one backup. Call `load` first. Every method may raise BackupFailed."""
+    """The blobs of one backup, as `open_blobs` provides them. Methods may raise BackupFailed."""
 
-    def __init__(self, backend: Backend, keys: Keys, scratch: Scratch, run: InThread) -> None:
+    def __init__(self, backend: Backend, keys: Keys, cache: Cache, run: InThread) -> None:
         """`run` is for hashing and encryption."""
-        self.backend, self.keys, self.scratch, self.run = backend, keys, scratch, run
+        self.backend, self.keys, self.cache, self.run = backend, keys, cache, run
+        self.scratch, self.index = cache.scratch, Index(cache, keys)
+        self.has = self.index.has
+        """This runs in the scratch database's thread."""
         self.is_index_damaged = False
+        self._keeps_metadata = cache.path is not None
+        self._is_listed, self._is_audited = False, cache.is_new
+        self._confirming = asyncio.Lock()
 
     # --- the index
 
-    async def load(self) -> None:
-        """List the files and read the index. A pack that it lacks is indexed from its own end."""
-        scratch = self.scratch
-        for statement in _SCHEMA:
-            await scratch.query(statement)
-        await self._list(pack.PACKS, None)
-        await self._list(pack.INDEXES, Kind.INDEX)
-        async with read_ahead(self._read_index, self._files(Kind.INDEX)) as found:
-            async for tables in found:
-                await scratch.run(self._add_packs, tables, True)
-        async with read_ahead(self._read_contents, self._files(None)) as found:
-            async for tables in found:
-                await scratch.run(self._add_packs, tables, False)
+    async def load(self, *, to_write: bool, trust_cache: bool) -> None:
+        await self.scratch.run(self.index.create)
+        await self.scratch.query("CREATE TABLE needed (blob PRIMARY KEY, position) WITHOUT ROWID")
+        self._keeps_metadata |= to_write
+        if not trust_cache or await self.cache.get(_LOADED) is None:
+            await self._refresh(to_write)
 
-    async def _list(self, directory: str, kind: Kind | None) -> None:
+    async def _refresh(self, to_write: bool = False) -> None:
+        """List the files, and read the new index files. A pack that they lack is indexed from its
+        own end."""
+        scratch, index, users = self.scratch, self.index, self.cache.users
+        async with users.refreshing:
+            if to_write or not users.writers:
+                await self.cache.put(_LOADED, None)
+                await index.follow_listing(self.backend)
+                await self._read_index_files()
+                await self.cache.publish()
+                ((unknown,),) = await scratch.query("SELECT count(*) FROM packs WHERE kind IS NULL")
+                if unknown > _TAILS_MAX and not self.cache.is_new:  # Lost files may be back.
+                    await scratch.query("UPDATE packs SET listed_in = NULL WHERE kind = 2")
+                    await self._read_index_files()
+                await self._read_tails()
+                await self.cache.put(_LOADED, b"")
+            if to_write:
+                users.writers.add(self)
+        self._is_listed = True
+        self.is_index_damaged = await scratch.run(index.has_damaged_file)
+
+    async def _read_index_files(self) -> None:
+        read = []
+        async with read_ahead(self._read_index, self.index.unread(Kind.INDEX)) as found:
+            async for name, tables, is_intact in found:
+                await self.scratch.run(self.index.note_contents, tables, name)
+                read.append((name, is_intact))
+        if read:
+            await self.scratch.write(self.index.add_noted, read)
+
+    async def _read_tails(self) -> None:
         count = 0
-        async for files in self.backend.files(directory):
-            count += max(len(files), 1)
-            if count > FILES_MAX:
-                raise BackupFailed(f"{self.backend.address} lists more files than a backup has.")
-            await self.scratch.for_each(
-                "INSERT OR IGNORE INTO packs (name, kind, size) VALUES (?, ?, ?)",
-                [
-                    (name, kind, min(max(size, 0), _FILE_BYTES_MAX))
-                    for path, size in files
-                    if (name := pack.name_in(path)) and path.startswith(directory)
-                ],
-            )
+        async with read_ahead(self._read_contents, self.index.unread(None)) as found:
+            async for tables in found:
+                await self.scratch.run(self.index.note_contents, tables, None)
+                if not (count := count + 1) % _TAILS_MAX:
+                    await self.scratch.write(self.index.add_noted)
+        if count % _TAILS_MAX:
+            await self.scratch.write(self.index.add_noted)
 
-    async def _files(self, kind: Kind | None) -> AsyncIterator[tuple[bytes, int]]:
-        """Yield the name and size of each file of a kind. None stands for an unknown one."""
-        statement = "SELECT id, name, size FROM packs WHERE kind IS ? AND id > ? ORDER BY id"
-        last = 0
-        while rows := await self.scratch.query(f"{statement} LIMIT 256", kind, last):
-            last = rows[-1][0]
-            for _, name, size in rows:
-                yield name, size
+    async def confirm_index(self) -> bool:
+        """Make sure that a blob which seems lost is not just missing from the cache.
+
+        This works once for each job. Return whether the index may have changed.
+        """
+        was_listed = self._is_listed
+        async with self._confirming:
+            if not self._is_audited:
+                await self.scratch.run(self.index.audit)
+                self._is_audited = True
+            if not self._is_listed:
+                await self._refresh()
+        return not was_listed
 
     def _are_contents_of(self, name: bytes, contents: bytes) -> bool:
         return self.keys.name_of(contents) == name and pack.is_table_of_contents(contents)
@@ -216,63 +245,25 @@ class Blobs:
         contents = pack.contents_at_end(tail)
         return [contents] if self._are_contents_of(name, contents) else []
 
-    async def _read_index(self, file: tuple[bytes, int]) -> list[bytes]:
-        """Return the intact tables of contents in an index file."""
+    async def _read_index(self, file: tuple[bytes, int]) -> tuple[bytes, list[bytes], bool]:
+        """Return an index file's name, its intact tables of contents, and whether all of it is."""
         name, size = file
         end = min(self.keys.plain_size(size), _INDEX_BYTES_MAX)
         data = await self._read(Kind.INDEX, name, 0, end)
         contents = pack.contents_at_end(data)
         if not self._are_contents_of(name, contents) or contents[0] != Kind.INDEX:
-            self.is_index_damaged = True
-            return []
+            return name, [], False
         entries = list(pack.entries(contents))
         found = await self.run(_verified, entries, data)
         tables = [b"".join(blob.stored.buffers) for blob in found if blob.stored]
         good = await self.run(lambda: list(filter(pack.is_table_of_contents, tables)))
-        if len(good) < len(entries) or not self._is_tail(
-            contents, data[pack.blob_bytes(contents) :], size
-        ):
-            self.is_index_damaged = True
-        return good
-
-    def _stored_size(self, contents: bytes) -> int:
-        return self.keys.stored_size(pack.padded_size(contents, self.keys.is_encrypting))
+        is_tail_intact = self._is_tail(contents, data[pack.blob_bytes(contents) :], size)
+        return name, good, is_tail_intact and len(good) == len(entries)
 
     def _is_tail(self, contents: bytes, tail: memoryview, size: int) -> bool:
         """Return whether a file of `size` bytes ends as its table of contents says."""
         expected = pack.tail_of(contents, self.keys.is_encrypting)
-        return size == self._stored_size(contents) and bytes(tail) == expected
-
-    def _add_packs(self, tables: Iterable[bytes], is_indexed: bool) -> None:
-        db = self.scratch.db
-        for contents in tables:
-            name = self.keys.name_of(contents)
-            row = db.execute("SELECT id, kind, size FROM packs WHERE name = ?", [name]).fetchone()
-            if row is None or row[1] is not None or contents[0] == Kind.INDEX:
-                continue  # The pack was removed, or another index file lists it too.
-            size = self._stored_size(contents)
-            db.execute(
-                "UPDATE packs SET kind = ?, contents = ?, is_indexed = ?, is_suspect = ?"
-                " WHERE id = ?",
-                (contents[0], contents, is_indexed, size != row[2], row[0]),
-            )
-            db.executemany(
-                "INSERT OR IGNORE INTO blobs VALUES (?, ?, ?, ?, ?)",
-                ((blob, row[0], *place) for blob, *place in pack.entries(contents)),
-            )
-
-    def add_written(self, kind: Kind, name: bytes, contents: bytes, size: int) -> None:
-        """Index a pack that is now durable. This runs in the scratch database's thread."""
-        known = Kind.INDEX if kind is Kind.INDEX else None
-        statement = "INSERT INTO packs (name, kind, size) VALUES (?, ?, ?)"
-        self.scratch.db.execute(statement, (name, known, size))
-        if known is None:
-            self._add_packs([contents], False)
-
-    def has(self, blob: bytes) -> bool:
-        """This runs in the scratch database's thread."""
-        found = self.scratch.db.execute("SELECT 1 FROM blobs WHERE blob = ?", [blob])
-        return found.fetchone() is not None
+        return size == self.index.stored_size(contents) and bytes(tail) == expected
 
     # --- reading
 
@@ -289,11 +280,21 @@ class Blobs:
         return await self.run(_verified, wanted.entries, data)
 
     async def find(self, blob: bytes) -> Blob:
-        """Read a blob from the first pack that has a good copy."""
-        for name, kind, *entry in await self.scratch.query(f"{_PLACES} WHERE blob = ?", blob):
-            (found,) = await self.read_range(Range(name, kind, [Entry(*entry)]))
-            if found.stored is not None:
-                return found
+        """Read a blob from the first pack that has a good copy. Damaged copies are tried last,
+        because a later read may succeed."""
+        found = await self.find_in_index(blob)
+        if found.stored is None and await self.confirm_index():
+            return await self.find_in_index(blob)
+        return found
+
+    async def find_in_index(self, blob: bytes) -> Blob:
+        """Like `find`, for a caller that loses nothing if the cache hides the blob."""
+        statement = f"{_ALL_PLACES} WHERE blob = ? ORDER BY is_damaged"
+        for name, kind, *place in await self.scratch.query(statement, blob):
+            if 0 <= (entry := Entry(*place)).length <= BLOCK_BYTES_MAX and entry.offset >= 0:
+                (found,) = await self.read_range(Range(name, kind, [entry]))
+                if found.stored is not None:
+                    return found
         return Blob(blob, None)
 
     async def good_copies(self, blobs: Iterable[bytes], excluded: Collection[bytes]) -> set[bytes]:
@@ -319,6 +320,25 @@ class Blobs:
             raise BackupDamaged(await self.describe_damage(blob))
         return content
 
+    async def cached_metadata(self, blob: bytes) -> StoredBlock | None:
+        value = await self.cache.get_metadata(blob) if self._keeps_metadata else None
+        return StoredBlock(bool(value[0]), [value[1:]]) if value else None
+
+    async def cache_metadata(self, blob: bytes, stored: StoredBlock) -> None:
+        if self._keeps_metadata:
+            value = b"".join([bytes((stored.compressed,)), *stored.buffers])
+            await self.cache.put_metadata(blob, value)
+
+    async def read_metadata(self, blob: bytes) -> bytes:
+        """Like `read`, but through the cache. The destination may have lost the blob."""
+        if (stored := await self.cached_metadata(blob)) is not None:
+            return await self.run(plain_content, BlockHash(blob), stored)
+        found = await self.find(blob)
+        if found.stored is None or (content := found.content) is None:
+            raise BackupDamaged(await self.describe_damage(blob))
+        await self.cache_metadata(blob, found.stored)
+        return content
+
     async def describe_damage(self, blob: bytes) -> str:
         """Say why a blob could not be read."""
         for name, kind, *_ in await self.scratch.query(f"{_PLACES} WHERE blob = ?", blob):
@@ -334,12 +354,16 @@ class Blobs:
     async def need_nothing(self) -> None:
         await self.scratch.query("DELETE FROM needed")
 
-    def absent(self) -> AsyncIterator[list[tuple[bytes]]]:
+    async def _confirm_absent(self) -> None:
+        is_sure = self._is_listed and self._is_audited
+        if not is_sure and await self.scratch.query(f"{_ABSENT} LIMIT 1"):
+            await self.confirm_index()
+
+    async def absent(self) -> AsyncIterator[list[tuple[bytes]]]:
         """Yield the needed blobs that are in no pack."""
-        return self.scratch.batches(
-            "SELECT blob FROM needed WHERE NOT EXISTS"
-            " (SELECT 1 FROM blobs WHERE blobs.blob = needed.blob)"
-        )
+        await self._confirm_absent()
+        async for rows in self.scratch.batches(_ABSENT):
+            yield rows
 
     def read_needed(self) -> contextlib.AbstractAsyncContextManager[AsyncIterator[list[Blob]]]:
         """Provide batches with each needed blob that is not `absent` once, in the order of the
@@ -352,6 +376,7 @@ class Blobs:
         return read_ahead(read, self._needed_ranges())
 
     async def _needed_ranges(self) -> AsyncIterator[Range]:
+        await self._confirm_absent()
         statement = (
             f"SELECT name, kind, blob, offset, length, compressed FROM ({NEEDED_COPIES})"
             " CROSS JOIN packs ON id = pack ORDER BY pack, offset"
@@ -397,12 +422,13 @@ class Blobs:
 
     async def _parts_to_check(self, everything: bool) -> AsyncIterator[Range | _Tail]:
         statement = (
-            "SELECT id, name, kind, contents, size FROM packs"
-            " WHERE id > ? AND contents IS NOT NULL AND (is_suspect OR ?) ORDER BY id LIMIT 1"
+            "SELECT id, kind, size FROM packs"
+            " WHERE id > ? AND kind < 2 AND (is_suspect OR ?) ORDER BY id LIMIT 1"
         )
-        last = 0
+        last = -1
         while rows := await self.scratch.query(statement, last, everything):
-            last, name, kind, contents, size = rows[0]
+            last, kind, size = rows[0]
+            name, contents = await self.scratch.run(self.index.contents, last)
             for each in ranges_of(name, kind, pack.entries(contents)):
                 yield each
             yield _Tail(name, kind, contents, size)
@@ -416,11 +442,30 @@ class Blobs:
 
     async def forget(self, name: bytes, blobs: Sequence[bytes]) -> None:
         """Record that a pack's copies of these blobs are damaged."""
-        await self.scratch.query("UPDATE packs SET is_suspect = 1 WHERE name = ?", name)
-        await self.scratch.for_each(
-            "DELETE FROM blobs WHERE blob = ? AND pack = (SELECT id FROM packs WHERE name = ?)",
-            [(blob, name) for blob in blobs],
-        )
+        await self.scratch.write(self.index.note_damage, name, blobs)
+
+
+@contextlib.asynccontextmanager
+async def open_blobs(
+    backend: Backend,
+    keys: Keys,
+    cache: Cache,
+    run: InThread,
+    *,
+    to_write: bool = False,
+    trust_cache: bool = False,
+) -> AsyncIterator[Blobs]:
+    """With `trust_cache`, the destination is listed only once a blob seems to be lost."""
+    blobs = Blobs(backend, keys, cache, run)
+    try:
+        await blobs.load(to_write=to_write, trust_cache=trust_cache and not to_write)
+        yield blobs
+    except (*GARBLED, cache.scratch.db.DatabaseError):
+        if not cache.is_new:
+            await cache.scratch.run(blobs.index.audit)
+        raise
+    finally:
+        cache.users.writers.discard(blobs)
 
 
 def _verified(entries: Sequence[Entry], data: memoryview) -> list[Blob]:
@@ -449,6 +494,8 @@ class BlobWriter:
     def __init__(self, blobs: Blobs, random: Random) -> None:
         self.blobs, self._random = blobs, random
         self.written_bytes = 0
+        self._listed: dict[bytes, bytes] = {}
+        """The name of the pack that each pending blob of an index file describes."""
         self._open: dict[Kind, PackBuilder] = {}
         self._writing: deque[tuple[PackBuilder, asyncio.Task[None]]] = deque()
 
@@ -457,15 +504,25 @@ class BlobWriter:
         builders = (*self._open.values(), *(builder for builder, _ in self._writing))
         return any(blob in builder.blobs for builder in builders)
 
-    async def store(self, kind: Kind, content: bytes) -> bytes:
+    async def store(self, kind: Kind, content: bytes, *, is_cached: bool = False) -> bytes:
         """Add a blob unless the backup has a good copy, and return its name."""
-        name, stored = await self.blobs.run(stored_form, content)
-        # Metadata is small and a whole generation depends on it, so its old copy is read.
-        if not self.is_pending(name) and (await self.blobs.find(name)).stored is None:
-            for damaged, *_ in await self.blobs.scratch.query(f"{_PLACES} WHERE blob = ?", name):
-                await self.blobs.forget(damaged, [name])
+        blobs = self.blobs
+        name, stored = await blobs.run(stored_form, content)
+        if not self.is_pending(name) and not await self._has_good_copy(name):
             await self.add(kind, name, stored)
+        if is_cached:
+            await blobs.cache_metadata(name, stored)
         return name
+
+    async def _has_good_copy(self, blob: bytes) -> bool:
+        """Metadata is small and a whole generation depends on it, so its old copy is read."""
+        blobs = self.blobs
+        places = await blobs.scratch.query(f"{_PLACES} WHERE blob = ?", blob)
+        if places and (await blobs.find_in_index(blob)).stored is not None:
+            return True
+        for damaged, *_ in places:
+            await blobs.forget(damaged, [blob])
+        return False
 
     async def add(self, kind: Kind, blob: bytes, stored: StoredBlock) -> None:
         """Add a verified blob. It is durable, and can be read, after `flush`."""
@@ -484,7 +541,8 @@ class BlobWriter:
             await blobs.backend.write(pack.path_of(kind, name), file)
             size = sum(map(len, file))
             self.written_bytes += size
-            await blobs.scratch.run(blobs.add_written, kind, name, contents, size)
+            lists = [self._listed.pop(blob) for blob in builder.blobs if kind is Kind.INDEX]
+            await blobs.scratch.write(blobs.index.add_written, name, contents, size, lists)
 
         self._writing.append((builder, asyncio.create_task(write())))
 
@@ -507,16 +565,25 @@ class BlobWriter:
     async def write_index(self) -> None:
         """Flush, and then index the packs that no index file lists."""
         await self.flush()
-        scratch, last = self.blobs.scratch, 0
-        statement = (
-            "SELECT id, contents FROM packs"
-            " WHERE id > ? AND contents IS NOT NULL AND NOT is_indexed ORDER BY id LIMIT 1"
-        )
-        while rows := await scratch.query(statement, last):
-            last, contents = rows[0]
-            await self.add(Kind.INDEX, blake3(contents).digest(), StoredBlock(False, [contents]))
+        scratch, read = self.blobs.scratch, self.blobs.index.contents
+
+        def tables(rows: Iterable[tuple[int]]) -> list[tuple[bytes, bytes]]:
+            """Return the names and tables of contents of the first few packs."""
+            found, size = [], 0
+            for (number,) in rows:
+                found.append(read(number))
+                if (size := size + len(found[-1][1])) >= pack.TARGET_BYTES[Kind.INDEX] // 4:
+                    break
+            return found
+
+        unlisted = "SELECT id FROM packs WHERE kind < 2 AND listed_in IS NULL"
+        async for rows in scratch.batches(unlisted):
+            while found := await scratch.run(tables, rows):
+                rows = rows[len(found) :]
+                for name, contents in found:
+                    self._listed[blob := blake3(contents).digest()] = name
+                    await self.add(Kind.INDEX, blob, StoredBlock(False, [contents]))
         await self.flush()
-        await scratch.query("UPDATE packs SET is_indexed = 1 WHERE NOT is_indexed")
 
     async def aclose(self) -> None:
         """Abandon what has not been flushed."""

@@ -104,18 +104,10 @@ async def _replace(writer: BlobWriter, numbers: Sequence[int], *, may_write: boo
     leaving: dict[bytes, tuple[int, str]] = {}
 
     def needed_in(number: int) -> tuple[bytes, int, list[pack.Entry]]:
-        db, statement = scratch.db, "SELECT name, kind, contents FROM packs WHERE id = ?"
-        name, kind, contents = db.execute(statement, [number]).fetchone()
+        db, (name, contents) = scratch.db, blobs.index.contents(number)
         is_needed = "SELECT 1 FROM needed WHERE blob = ?"
-        entries = pack.entries(contents or b"")
-        return name, kind or 0, [e for e in entries if db.execute(is_needed, [e.blob]).fetchone()]
-
-    def take_out(number: int) -> None:
-        db = scratch.db
-        (contents,) = db.execute("SELECT contents FROM packs WHERE id = ?", [number]).fetchone()
-        places = ((entry.blob, number) for entry in pack.entries(contents or b""))
-        db.executemany("DELETE FROM blobs WHERE blob = ? AND pack = ?", places)
-        db.execute("DELETE FROM packs WHERE id = ?", [number])
+        entries = [e for e in pack.entries(contents) if db.execute(is_needed, [e.blob]).fetchone()]
+        return name, contents[0] if contents else 0, entries
 
     for number in numbers:
         name, kind, wanted = await scratch.run(needed_in, number)
@@ -130,7 +122,7 @@ async def _replace(writer: BlobWriter, numbers: Sequence[int], *, may_write: boo
         await writer.flush()
     for number, path in leaving.values():
         # The index comes first, so that it never names a file whose removal was interrupted.
-        await scratch.run(take_out, number)
+        await scratch.write(blobs.index.remove, [number])
         await blobs.backend.remove(path)
 
 
@@ -150,18 +142,16 @@ async def _copy(writer: BlobWriter, name: bytes, kind: Kind, entries: list[pack.
 async def _renew_index(writer: BlobWriter) -> None:
     """Index the new packs. Replace all index files once they have much more than is needed."""
     blobs, scratch = writer.blobs, writer.blobs.scratch
-    ((count, last, needed),) = await scratch.query(
-        "SELECT total(kind = 2), max(id), total(length(contents)) FROM packs"
-    )
+    ((count,),) = await scratch.query("SELECT count(*) FROM packs WHERE kind = 2")
+    ((needed,),) = await scratch.query("SELECT total(length(data)) FROM contents")
     full = int(needed) // pack.TARGET_BYTES[Kind.INDEX]
     if not blobs.is_index_damaged and count <= 1.5 * full + SMALL_FILES_MAX:
         await writer.write_index()
         return
-    await scratch.query("UPDATE packs SET is_indexed = 0")
+    old = await scratch.query("SELECT id, name FROM packs WHERE kind = 2")
+    await scratch.query("UPDATE packs SET listed_in = NULL WHERE kind < 2")
     await writer.write_index()
-    statement = "SELECT id, name FROM packs WHERE kind = 2 AND id <= ? ORDER BY id DESC LIMIT 1"
-    while rows := await scratch.query(statement, last):
-        last, name = rows[0]
+    await scratch.write(blobs.index.remove, [number for number, _ in old])
+    for _, name in old:
         await blobs.backend.remove(pack.path_of(Kind.INDEX, name))
-        await scratch.query("DELETE FROM packs WHERE id = ?", last)
     blobs.is_index_damaged = False

@@ -54,10 +54,13 @@ class Chunk(NamedTuple):
     changes: bytes | None
 
 
+Tables = Mapping[int, Sequence[Chunk]]
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     settings: dict[str, Any]
-    tables: Mapping[int, Sequence[Chunk]]
+    tables: Tables
 
 
 async def write_manifest(writer: BlobWriter, manifest: Manifest) -> list[str]:
@@ -65,10 +68,34 @@ async def write_manifest(writer: BlobWriter, manifest: Manifest) -> list[str]:
     tables = [(int(table), chunks) for table, chunks in manifest.tables.items()]
     data = msgpack.packb([manifest.settings, tables], unicode_errors=_TEXT_ERRORS)
     assert decode_manifest(data) is not None, "the manifest could not be read again"
-    return [
+    pieces = [
         (await writer.store(Kind.METADATA, data[at : at + MIB])).hex()
         for at in range(0, len(data), MIB)
     ]
+    await _cache_tables(writer.blobs, pieces, manifest.tables)
+    return pieces
+
+
+def _cached_name(pieces: Sequence[str]) -> bytes:
+    return bytes.fromhex("".join(pieces)) + b"tables"
+
+
+async def _cache_tables(blobs: Blobs, pieces: Sequence[str], tables: Tables) -> None:
+    """The settings are left out, because the cluster keys must stay off the data disks."""
+    data = msgpack.packb([(int(table), chunks) for table, chunks in tables.items()])
+    await blobs.cache.put_metadata(_cached_name(pieces), data)
+
+
+async def read_tables(blobs: Blobs, pieces: Sequence[str]) -> Tables:
+    """Return a manifest's tables through the cache. The destination may have lost the manifest.
+
+    Raises BackupDamaged.
+    """
+    if (data := await blobs.cache.get_metadata(_cached_name(pieces))) is not None:
+        return {number: list(map(Chunk._make, each)) for number, each in msgpack.unpackb(data)}
+    tables = (await read_manifest(blobs, pieces)).tables
+    await _cache_tables(blobs, pieces, tables)
+    return tables
 
 
 async def read_manifest(blobs: Blobs, pieces: Sequence[str]) -> Manifest:
@@ -124,7 +151,7 @@ def decode_rows(data: bytes) -> dict[bytes, Any] | None:
 async def _read_rows(blobs: Blobs, blob: bytes | None) -> dict[bytes, Any]:
     if blob is None:
         return {}
-    if (rows := await blobs.run(decode_rows, await blobs.read(blob))) is None:
+    if (rows := await blobs.run(decode_rows, await blobs.read_metadata(blob))) is None:
         raise BackupDamaged(f"the rows in {blob.hex()[:16]} are not valid")
     return rows
 
@@ -238,7 +265,7 @@ class _TableWriter:
             self.chunks.append(Chunk(rows[0][0], await self._store(rows), None))
 
     async def _store(self, rows: list[Any]) -> bytes:
-        return await self._writer.store(Kind.METADATA, msgpack.packb(rows))
+        return await self._writer.store(Kind.METADATA, msgpack.packb(rows), is_cached=True)
 
     async def update(self, chunk: Chunk, base: dict[bytes, Any], end: bytes | None) -> None:
         rows = await self.take(end)
@@ -259,12 +286,14 @@ async def write_table(
 ) -> list[Chunk]:
     """Store a table, whose rows must come in key order.
 
-    `previous` is the table in an earlier generation. Every base that is reused is read, so a
-    damaged one is replaced.
+    `previous` is the table in an earlier generation. A base that is lost or known to be damaged is
+    replaced.
     """
     table, blobs = _TableWriter(writer, batches), writer.blobs
 
     async def read_base(at: int) -> tuple[int, dict[bytes, Any]]:
+        if not await blobs.scratch.run(blobs.has, previous[at].base):
+            return at, {}
         try:
             return at, await _read_rows(blobs, previous[at].base)
         except BackupDamaged:

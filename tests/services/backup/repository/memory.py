@@ -10,10 +10,10 @@ from blake3 import blake3
 
 from garage_lite.services.backup.host import threads
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
-from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter, stored_form
+from garage_lite.services.backup.repository.blobs import BlobWriter, open_blobs, stored_form
+from garage_lite.services.backup.repository.cache import open_cache
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.pack import Kind
-from garage_lite.services.backup.repository.scratch import open_scratch
 from tests.sim.harness.loop import run
 
 PLAIN, ENCRYPTED = Keys(), Keys(bytes(range(32)))
@@ -26,6 +26,7 @@ class Memory:
         self.keys, self.stored = keys, dict(stored)
         self.states = []
         """The files after each change."""
+        self.caches = None
         self.is_full = False
         self.unreadable = set()
         """Files that yield zeros for now."""
@@ -76,12 +77,15 @@ class Memory:
             del self.stored[name]
 
     @contextlib.asynccontextmanager
-    async def session(self):
-        async with threads(2) as (in_thread, _), open_scratch() as scratch:
-            blobs = Blobs(self, self.keys, scratch, in_thread)
-            await blobs.load()
-            async with contextlib.aclosing(BlobWriter(blobs, os.urandom)) as writer:
-                yield writer
+    async def session(self, trust_cache=False):
+        options = {"to_write": not trust_cache, "trust_cache": trust_cache}
+        async with (
+            threads(2) as (in_thread, _),
+            open_cache(self.caches, self.address, b"backup") as cache,
+            open_blobs(self, self.keys, cache, in_thread, **options) as blobs,
+            contextlib.aclosing(BlobWriter(blobs, os.urandom)) as writer,
+        ):
+            yield writer
 
     async def add_pack(self, *contents):
         """Write and index one pack, even if its blobs exist. Return its path."""

@@ -6,8 +6,7 @@ import tracemalloc
 import pytest
 
 from garage_lite.core.limits import BACKUP_PACKS_IN_MEMORY, KIB, MIB
-from garage_lite.services.backup.repository import blobs as blobs_module
-from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository import index, pack
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
@@ -127,7 +126,7 @@ async def test_an_endless_listing_fails(monkeypatch, batch):
             while True:
                 yield batch
 
-    monkeypatch.setattr(blobs_module, "FILES_MAX", 50)
+    monkeypatch.setattr(index, "FILES_MAX", 50)
     with pytest.raises(BackupFailed, match="more files"):
         await Endless().readable([])
 
