@@ -31,6 +31,10 @@ GRACE_SECONDS_MIN: Final = 600
 SAMPLE_SECONDS: Final = 86_400
 """Interval at which the next part of a backup is read back. After an error, a quarter."""
 SAMPLE_BYTES_MIN: Final = 16 << 20
+AWAY_SECONDS_MAX: Final = 35 * 86_400
+"""How long a rotated disk may go without a backup. It allows for a swap once a month."""
+LEFT_OUT_MAX: Final = 64
+"""How many buckets a destination can leave out. Each generation lists them in the root file."""
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -48,6 +52,19 @@ class GoodBackup(NamedTuple):
     """The address of its destination."""
     objects: int
     size: int
+    left_out: tuple[bytes, ...] = ()
+    """The ids of the buckets that the owner left out. An older release rejects this field."""
+
+
+class OldVersions(NamedTuple):
+    """What becomes of the deleted files of a backup in a bucket with versioning."""
+
+    days: int
+    """After how long they expire, or would with `rule`."""
+    problem: str | None = None
+    """Why they may never expire."""
+    rule: str | None = None
+    """The lifecycle rule that the owner must then add, in XML."""
 
 
 class FailedRun(NamedTuple):
@@ -136,6 +153,12 @@ class ScheduleOptions:
     bandwidth: str | None = None
     retention: Mapping[str, int] = field(default_factory=dict)
     """The numbers to change, by their names in RETENTION_FIELDS."""
+    leave_out: tuple[str, ...] = ()
+    include: tuple[str, ...] = ()
+    """These two have the names or ids of buckets."""
+    is_rotated: bool | None = None
+    rotated_with: str | None = None
+    """A scheduled folder that becomes rotated too. Its disk need not be connected."""
 
 
 class BackupSchedule(NamedTuple):
@@ -169,6 +192,21 @@ class BackupSchedule(NamedTuple):
     """Where the daily check is. The backup's cache may know a later position."""
     full_check: CheckPass | None = None
     """The same for a requested verification that has not ended."""
+    left_out: tuple[bytes, ...] = ()
+    """The ids of the buckets whose contents its runs leave out."""
+    good_left_out: tuple[bytes, ...] = ()
+    """Those that the backup of `good_ms` lacks."""
+    shortage: tuple[int, ...] = ()
+    """The estimated bytes to send and the free bytes, if the former were more when the schedule
+    was set. The next complete backup clears it."""
+    old_versions: OldVersions | None = None
+    is_rotated: bool = False
+    """Whether its disk takes turns with others, in this folder or in other rotated ones."""
+    is_away: bool = False
+    """Whether it is rotated, and its disk is not connected."""
+    disks: tuple[tuple[str, int], ...] = ()
+    """The id of each backup that takes turns in a folder, and the time of its newest complete
+    generation or of its first use. The one that was connected last comes first."""
 
     @property
     def is_folder(self) -> bool:
@@ -206,6 +244,11 @@ class BackupSchedule(NamedTuple):
             failure=found.failure and FailedRun(*found.failure),
             verification=found.verification and Verification(*found.verification),
             retention=tuple(found.retention),
+            left_out=tuple(found.left_out),
+            good_left_out=tuple(found.good_left_out),
+            shortage=tuple(found.shortage),
+            old_versions=found.old_versions and OldVersions(*found.old_versions[:3]),
+            disks=tuple((backup, at_ms) for backup, at_ms in found.disks),
             check=found.check and CheckPass.unpack(found.check),
             full_check=found.full_check and CheckPass.unpack(found.full_check),
         )
@@ -282,20 +325,30 @@ class BackupRecord:
         return self.changed(address, run=max(self.run_of(address) + 1, now_ms))
 
     def succeeded(self, backup: GoodBackup) -> BackupRecord:
-        made_ms, address, objects, size = backup
+        made_ms, address, objects, size, left_out = backup
         record = self.changed(address, good_ms=made_ms, objects=objects, size=size, failure=None)
+        record = record.changed(address, good_left_out=left_out, shortage=())
         return replace(record, last_good=backup)
+
+    def in_no_backup(self) -> set[bytes]:
+        """Return the buckets that are left out somewhere, and that no destination both has and
+        goes on saving. Without a schedule, the last backup counts."""
+        if not self.destinations:
+            return set(self.last_good.left_out if self.last_good else ())
+        lacking = [({*each.left_out, *each.good_left_out}, each) for each in self.destinations]
+        found = {bucket for buckets, _ in lacking for bucket in buckets}
+        return found.intersection(*(buckets for buckets, each in lacking if each.good_ms))
 
     def failed(self, address: str, failure: FailedRun) -> BackupRecord:
         return self.changed(address, failure=failure)
 
     def rows(self) -> dict[str, bytes]:
         """Return the state to store, by name. The rows must be written together."""
-        folder = self.schedule
-        single = [folder and folder[:5], self.last_good, folder and folder.failure]
+        folder, good = self.schedule, self.last_good
+        single = [folder and folder[:5], good and good[:4], folder and folder.failure]
         return {
             STATE_NAME: encode(TAG, single),
-            DESTINATIONS_NAME: encode(TAG, [self.destinations]),
+            DESTINATIONS_NAME: encode(TAG, [self.destinations, good]),
         }
 
     @classmethod
@@ -304,7 +357,10 @@ class BackupRecord:
         release may have changed it. Raises StorageFailed."""
         single, several = get(STATE_NAME), get(DESTINATIONS_NAME)
         folder, good, failure = decode(single, TAG) if single else (None, None, None)
-        destinations = map(BackupSchedule.unpack, decode(several, TAG)[0] if several else ())
+        schedules, *more = decode(several, TAG) if several else [()]
+        destinations = map(BackupSchedule.unpack, schedules)
+        if good and more and more[0] and more[0][:4] == good:
+            good = [*good, tuple(more[0][4])]
         record = cls(tuple(destinations), GoodBackup(*good) if good else None)
         before = record.schedule
         if folder is None:

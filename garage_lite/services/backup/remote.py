@@ -21,7 +21,7 @@ import msgpack
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
-from garage_lite.core.health.backups import GoodBackup
+from garage_lite.core.health.backups import LEFT_OUT_MAX, GoodBackup
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
@@ -148,8 +148,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             return _streamed(None, [msgpack.packb(await source.origin())])
         case ["committed", str() as address, [str(), int(), bool()] as seen]:
             return await source.committed(address, Seen(*seen))
-        case ["succeeded", [int(), str(), int(), int()] as backup]:
-            return await source.succeeded(GoodBackup(*backup))
+        case ["succeeded", [int(), str(), int(), int()] as backup, *left_out] if _are_ids(left_out):
+            return await source.succeeded(GoodBackup(*backup)._replace(left_out=tuple(left_out)))
     raise InvalidArgument("This is not a valid backup request.")
 
 
@@ -157,6 +157,10 @@ def _are_blocks(blocks: list[Any], most: int) -> bool:
     return len(blocks) <= most and all(
         isinstance(each, bytes) and len(each) == BLOCK_HASH_BYTES for each in blocks
     )
+
+
+def _are_ids(buckets: list[Any]) -> bool:
+    return len(buckets) <= LEFT_OUT_MAX and all(isinstance(each, bytes) for each in buckets)
 
 
 def _streamed(header: Any, parts: Sequence[Buffer]) -> RpcReply:
@@ -261,7 +265,7 @@ class _RemoteSource:
         await self.call("committed", address, list(seen))
 
     async def succeeded(self, backup: GoodBackup) -> None:
-        await self.call("succeeded", list(backup))
+        await self.call("succeeded", list(backup[:4]), *backup.left_out)
 
 
 @contextlib.asynccontextmanager

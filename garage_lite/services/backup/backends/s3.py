@@ -56,7 +56,7 @@ class S3Backend:
 
     def __init__(self, address: str, client: S3Client, streaming: S3Client) -> None:
         """`streaming` must not repeat requests by itself."""
-        self.address, self._client, self._streaming = address, client, streaming
+        self.address, self.client, self._streaming = address, client, streaming
         _, self._bucket, self._prefix = split_s3_address(address)
         self._pacer: Pacer | None = None
 
@@ -102,7 +102,7 @@ class S3Backend:
                 if size > length:
                     break
                 if loop.time() - start > STALL_SECONDS + size / _SLOWEST_BYTES_PER_SECOND:
-                    host = self._client.endpoint.host
+                    host = self.client.endpoint.host
                     raise errors.Stalled(f"{host} sends less than 1 KiB a second.")
         return b"".join(parts)[:length]
 
@@ -128,15 +128,13 @@ class S3Backend:
     async def files(self, directory: str) -> AsyncGenerator[Sequence[tuple[str, int]], None]:
         prefix = f"{self._prefix}{directory}/" if directory else self._prefix
         with self._explaining_errors():
-            async with contextlib.aclosing(
-                self._client.list_objects(self._bucket, prefix)
-            ) as pages:
+            async with contextlib.aclosing(self.client.list_objects(self._bucket, prefix)) as pages:
                 async for page in pages:
                     yield [(each.key.removeprefix(self._prefix), each.size) for each in page]
 
     async def remove(self, name: str) -> None:
         with self._explaining_errors():
-            await self._client.delete(self._bucket, self._prefix + name)
+            await self.client.delete(self._bucket, self._prefix + name)
 
     async def check_empty(self) -> None:
         """Raise BackupFailed if the prefix begins with objects that are not those of a backup."""
@@ -155,18 +153,18 @@ class S3Backend:
         """
         with self._explaining_errors():
             try:
-                headers = await self._client.probe(self._bucket, self._prefix)
+                headers = await self.client.probe(self._bucket, self._prefix)
             except errors.BucketMissing as missing:
                 self._refuse_own_server(claimant, missing.host_id)
                 if not create:
                     raise
                 try:
-                    await self._client.create_bucket(self._bucket)
+                    await self.client.create_bucket(self._bucket)
                 except errors.Denied as denied:
                     message = f"{missing.message} This key may not create it: {denied.message}"
                     raise errors.BucketMissing(message) from denied
-                headers = await self._client.probe(self._bucket, self._prefix)
-            await self._client.check_region(self._bucket, headers)
+                headers = await self.client.probe(self._bucket, self._prefix)
+            await self.client.check_region(self._bucket, headers)
         self._refuse_own_server(claimant, headers.get("x-amz-id-2", ""))
 
     def _refuse_own_server(self, claimant: Claimant, host_id: str) -> None:

@@ -39,6 +39,8 @@ class Provider:
     parts: PartRules = field(default_factory=PartRules)
     decompresses: bool = False
     """Whether it unpacks objects with Content-Encoding: gzip unless a request accepts gzip."""
+    removes_markers: bool = False
+    """Whether it removes expired delete markers by itself, and refuses a rule that only says so."""
 
     def normal_region(self, name: str) -> str:
         return self.aliases.get(name.lower(), name.lower())
@@ -66,6 +68,7 @@ PROVIDERS: Final = {
         r"s3\.REGION\.backblazeb2\.com",
         r"[a-z]+-[a-z]+-\d{3}",
         parts=PartRules(bytes_max=5 * 10**9),
+        removes_markers=True,
     ),
     "Wasabi": Provider(
         r"s3(\.REGION)?\.wasabisys\.com",

@@ -31,7 +31,7 @@ from garage_lite.core.ports import Buffer, Clock
 from garage_lite.services.transfer.client import documents, errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.bodies import read_chunks
-from garage_lite.services.transfer.client.connection import Connection, Request, headers_of
+from garage_lite.services.transfer.client.connection import Connection, Reply, Request, headers_of
 from garage_lite.services.transfer.client.documents import (
     Head,
     Listed,
@@ -204,13 +204,15 @@ class S3Client:
         self._lists_v2 = False
         return page
 
-    async def list_versions(self, bucket: str, prefix: str = "") -> AsyncIterator[list[Listed]]:
-        """Yield pages of the versions and delete markers.
+    async def list_versions(
+        self, bucket: str, prefix: str = "", after: str = ""
+    ) -> AsyncGenerator[list[Listed], None]:
+        """Yield pages of the versions and delete markers of the keys after `after`.
 
         They are in the server's order: by key, and newest first. Raises Unsupported if the server
         has no versions.
         """
-        position: dict[str, str] = {}
+        position = {"key-marker": after}
         previous: set[tuple[str, str]] = set()
         check = _LoopCheck(self.endpoint.host)
         while True:
@@ -304,6 +306,10 @@ class S3Client:
 
         Raises Unsupported if the server does not know it.
         """
+        return (await self.subresource_reply(bucket, name)).body or None
+
+    async def subresource_reply(self, bucket: str, name: str) -> Reply:
+        """Like `get_subresource`, with the headers. The body is empty if nothing is set."""
         try:
             reply = await self._connection.fetch(Request("GET", bucket, query={name: ""}))
         except errors.BucketMissing:
@@ -311,10 +317,17 @@ class S3Client:
         except (errors.Missing, errors.NotS3) as error:
             if error.status != 404:  # Garage's 404 for a setting has no error document.
                 raise
-            return None
+            return Reply({}, b"")
         if b"<ListBucketResult" in reply.body[:200]:
             raise errors.Unsupported(f"{self.endpoint.host} does not support the setting {name}.")
-        return reply.body or None
+        return reply
+
+    async def put_subresource(
+        self, bucket: str, name: str, body: bytes, headers: Mapping[str, str]
+    ) -> None:
+        """Replace a bucket setting."""
+        headers = {**headers, **content_md5(body)}
+        await self._connection.fetch(Request("PUT", bucket, "", {name: ""}, headers, body))
 
     async def server_headers(self, bucket: str, origin: str) -> dict[str, str]:
         """Return the headers of a response to a page at `origin`, or none if it is refused."""
