@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import NodeError
-from garage_lite.core.limits import KIB
+from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import gather_or_cancel
@@ -47,6 +47,19 @@ _STORAGE_CODES: Final = (
     *("StorageFailed", "DiskIoFailed", "DamagedRow"),
     *("BlockMissing", "BlockCorrupt", "ContentGone"),
 )
+_RESERVE_BYTES_MAX: Final = 2 * MIB
+_UNCHECKED_BYTES_MAX: Final = 64 * MIB
+
+
+def room_for_packs(status: Status) -> int | None:
+    """Return how many bytes packs may still take, or None if there is no quota.
+
+    Some space is left for roots and locks. Removing a file frees nothing at once, so without it a
+    full backup could not drop a generation.
+    """
+    if status.space is None:
+        return None
+    return max(status.space - status.used - min(status.space // 32, _RESERVE_BYTES_MAX), 0)
 
 
 class FriendBackend:
@@ -60,6 +73,8 @@ class FriendBackend:
         self._writes = asyncio.Semaphore(protocol.WRITES_MAX)
         self._turn = asyncio.Lock()
         self._pacer: Pacer | None = None
+        self._unchecked_bytes = self._sending_bytes = 0
+        """How much may be sent before the host is asked for its space again, and is being sent."""
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         return await self.read_selected(name, None, offset, length)
@@ -91,7 +106,22 @@ class FriendBackend:
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
         size = sum(map(len, buffers))
         async with self._writes:
-            await self._retry(lambda link: self._send(link, name, size, self._pieces(buffers)))
+            self._sending_bytes += size
+            try:
+                if name_in(name) is not None:
+                    await self._check_room(size)
+                await self._retry(lambda link: self._send(link, name, size, self._pieces(buffers)))
+            finally:
+                self._sending_bytes -= size
+
+    async def _check_room(self, size: int) -> None:
+        self._unchecked_bytes -= size
+        if self._unchecked_bytes < 0:
+            room, sending = room_for_packs(await self.status()), self._sending_bytes
+            if room is not None and room < sending:
+                raise self._full()
+            left = _UNCHECKED_BYTES_MAX if room is None else (room - sending) // 2
+            self._unchecked_bytes = min(left, _UNCHECKED_BYTES_MAX)
 
     async def _pieces(self, buffers: Sequence[Buffer]) -> AsyncIterator[Buffer]:
         for buffer in buffers:
@@ -206,10 +236,7 @@ class FriendBackend:
 
     def _refusal(self, error: PeerFailed) -> BackupFailed:
         if error.code == "QuotaExceeded":
-            return DestinationFull(
-                f"The space at {self.address} is full. Ask your friend for more. Files that were"
-                f" deleted or replaced there still count for {protocol.VAULT_DAYS} days."
-            )
+            return self._full()
         if error.code == "DiskFull":
             return DestinationFull(f"The disk of {self.address} is full.")
         if error.code == protocol.NO_SPACE:
@@ -217,6 +244,12 @@ class FriendBackend:
         kind = DestinationUnreachable if error.status == 503 else BackupFailed
         why = printable(error.message[:300])
         return self._failure(why, ReadRefused if error.code in _STORAGE_CODES else kind)
+
+    def _full(self) -> DestinationFull:
+        return DestinationFull(
+            f"The space at {self.address} is full. Ask your friend for more. Files that were"
+            f" deleted or replaced there still count for {protocol.VAULT_DAYS} days."
+        )
 
     def _failure(self, why: str, kind: type[BackupFailed] = BackupFailed) -> BackupFailed:
         return kind(f"A call to {self.address} has failed: {why}")

@@ -62,6 +62,18 @@ async def test_old_versions_are_locked_and_count_against_the_space(new_box):
     await backend.write("b", [bytes(4 * MIB)])
 
 
+@pytest.mark.tier("medium")
+async def test_packs_leave_room_for_the_roots(new_box):
+    host, guest = await new_box(), await new_box()
+    await guest.friends.add(await host.invite(space=2_048_000), "host", 0)
+    backend = guest.backend()
+    await backend.write(pack_name(1), [bytes(1_974_000)])
+    with pytest.raises(DestinationFull, match="is full"):
+        await backend.write(pack_name(2), [bytes(10_001)])
+    await backend.write(pack_name(2), [bytes(10_000)])
+    await backend.write("garage-lite-backup", [bytes(60_000)])
+
+
 async def test_a_full_disk_of_the_host_is_named(pair, monkeypatch):
     async def put(*_):
         raise DiskFull
