@@ -76,13 +76,14 @@ async def test_a_hung_disk_fails_only_its_own_backup(monkeypatch):
 @pytest.mark.tier("medium")
 async def test_a_backup_that_hangs_while_it_writes_ends_with_its_schedule(monkeypatch):
     async with two_destinations(monkeypatch) as (box, faulty):
-        report = box.service._report
+        runner = box.service.dispatcher.runner(FOLDER)
+        report = runner._report
 
         def hang_at_snapshot(progress):
             faulty.hang()
             report(progress)
 
-        monkeypatch.setattr(box.service, "_report", hang_at_snapshot)
+        monkeypatch.setattr(runner, "_report", hang_at_snapshot)
         box.service.run_now(FOLDER)
         await until_async(lambda: faulty.waiting)
         await box.service.clear_schedule(FOLDER)
@@ -103,7 +104,7 @@ async def test_a_lost_block_is_healed_from_the_other_destination(monkeypatch):
         faulty.hang()
         await store.files.delete(block)
         resync.not_found.add(block)
-        box.service._scheduler.wake()
+        box.service.dispatcher.wake()
         await box.stall(faulty)
         await until_async(lambda: store.files.has(block))
         assert await box.objects() == {"a": content(1), "b": content(2)}
@@ -155,7 +156,7 @@ async def test_an_idle_or_unplugged_disk_is_left_alone(monkeypatch):
         for is_gone, expected in ((True, DiskState.MISSING), (False, DiskState.WORKING)):
             faulty.is_gone = is_gone
             await box.node.disks.examine()
-            await box.service._look_at_folder(FOLDER)
+            await box.service.dispatcher.runner(FOLDER).look_at_folder()
             assert (state(box), box.node.disks._faulty()) == (expected, [])
         assert (faulty.device_calls, outcomes(box)[0]) == (calls, (1, None))
 
@@ -169,12 +170,12 @@ async def test_a_backup_is_repeated_once_its_disk_takes_writes(monkeypatch, faul
         setattr(faulty, fault, True)
         await run(box, FOLDER)
         calls = faulty.device_calls
-        await box.service._look_at_folder(FOLDER)
+        await box.service.dispatcher.runner(FOLDER).look_at_folder()
         free = box.disk(DiskRole.BACKUP, FOLDER).space.free
         assert (state(box), free == 0) == (during, fault == "is_full")
         assert (faulty.device_calls, box.service.is_running) == (calls, False)
         faulty.recover()
-        box.service._scheduler.wake()
+        box.service.dispatcher.wake()
         await until_async(lambda: outcomes(box)[0] == (2, None))
         assert state(box) is DiskState.WORKING
 

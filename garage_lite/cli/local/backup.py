@@ -121,7 +121,7 @@ async def _create(
         retention = changed_retention(old, changes)
 
     async def run(*, prune_first: bool) -> tuple[Location, Created, list[str]]:
-        async with _source(context, host) as source:
+        async with _source(context, host, location.address) as source:
             if isinstance(source, OlderNodeSource):
                 print_warning(
                     "The running node is an older version, which can't use a backup that this"
@@ -154,7 +154,7 @@ def _drops_generations(root: Root, retention: Retention) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def _source(context: Context, host: Host) -> AsyncIterator[BackupSource]:
+async def _source(context: Context, host: Host, address: str) -> AsyncIterator[BackupSource]:
     """Yield the running node, or its files if it is stopped."""
     async with contextlib.AsyncExitStack() as stack:
         try:
@@ -173,7 +173,7 @@ async def _source(context: Context, host: Host) -> AsyncIterator[BackupSource]:
                 console = config.metadata_dir
             source = stopped_node(host, config, os.uname().nodename, console)
         else:
-            source = running_node(host, client)
+            source = running_node(host, client, address)
         yield await stack.enter_async_context(source)
 
 

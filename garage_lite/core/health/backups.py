@@ -207,6 +207,11 @@ class BackupSchedule(NamedTuple):
     disks: tuple[tuple[str, int], ...] = ()
     """The id of each backup that takes turns in a folder, and the time of its newest complete
     generation or of its first use. The one that was connected last comes first."""
+    is_verification_requested: bool = False
+    paused_ms: int | None = None
+    """When the owner paused its jobs."""
+    is_unfinished: bool = False
+    """Whether a run has copied data and has not ended yet, or was cut off."""
 
     @property
     def is_folder(self) -> bool:

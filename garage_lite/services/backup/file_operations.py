@@ -35,8 +35,21 @@ _KIND: Final = "backup restore"
 async def _opened(backups: BackupService, destination: str) -> AsyncIterator[Repository]:
     from garage_lite.services.backup.opening import open_repository
 
-    location = await backups.location(destination)
-    async with backups.exclusively() as host, open_repository(host, location) as repository:
+    async with (
+        backups.browsing(destination) as location,
+        open_repository(backups.host, location) as repository,
+    ):
+        yield repository
+
+
+@contextlib.asynccontextmanager
+async def _restoring(backups: BackupService, destination: str) -> AsyncIterator[Repository]:
+    from garage_lite.services.backup.opening import open_repository
+
+    async with (
+        backups.restoring(destination) as (location, _),
+        open_repository(backups.host, location) as repository,
+    ):
         yield repository
 
 
@@ -107,7 +120,7 @@ async def restore_files(context: AdminContext, fields: AdminFields) -> Any:
 
     request = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite)
     jobs = await context.bucket_jobs.get()
-    job = FileRestoreJob(jobs.services, bucket.id, request, partial(_opened, backups, address))
+    job = FileRestoreJob(jobs.services, bucket.id, request, partial(_restoring, backups, address))
     return _restore_json(jobs.start(job))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from garage_lite.core.block.resync import resync_rows
@@ -39,8 +39,16 @@ def pause_us(failures: int) -> int:
 
 
 class Healer:
-    def __init__(self, host: Host, node: Node) -> None:
-        self._host, self._node = host, node
+    def __init__(
+        self,
+        host: Host,
+        node: Node,
+        claim: Callable[[str], contextlib.AbstractAsyncContextManager[object]] = (
+            contextlib.nullcontext
+        ),
+    ) -> None:
+        """`claim` stops the scheduled jobs of a destination while it is read."""
+        self._host, self._node, self._claim = host, node, claim
         self._queue = node.workers.resync
         self._store = self._queue.store
         self._left: frozenset[BlockHash] = frozenset()
@@ -51,7 +59,7 @@ class Healer:
     async def step(self, locations: Sequence[Location]) -> int:
         """Make an attempt if one is due, and return the number of healed blocks.
 
-        Failures are logged. No run may write to these destinations meanwhile.
+        Failures are logged.
         """
         clock = self._store.clock
         if not self._queue.not_found <= self._left:
@@ -81,7 +89,10 @@ class Healer:
         try:
             if blocks := await self._missing():
                 await self._store.files.check_room(0)
-                async with open_repository(self._host, location) as repository:
+                async with (
+                    self._claim(location.address),
+                    open_repository(self._host, location) as repository,
+                ):
                     # Only so many are listed at a time.
                     while await self._copy(repository, blocks):
                         blocks = await self._missing()

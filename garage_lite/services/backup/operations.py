@@ -87,6 +87,7 @@ async def verify(context: AdminContext, fields: AdminFields) -> Any:
     destination = fields.optional_text("destination")
     fields.end()
     context.services.require(BACKUPS).verify_now(destination)
+    await context.services.require(BACKUPS).save_requests()
     return _status(context)
 
 
@@ -155,7 +156,7 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         "check": _check(schedule),
         "isOverdue": schedule.is_overdue(now_ms),
         "state": state,
-        "progress": _progress(backups.progress) if state in ("running", "verifying") else None,
+        "progress": _progress(backups.progress_of(address)),
     }
 
 

@@ -8,6 +8,9 @@ A request is [session, method, arguments...]. `open` starts a session, which hol
 blocks. The client keeps one `renew` call waiting. The session ends when that call's connection
 closes, or after LEASE_SECONDS without one. Every later request fails, as it does after the node has
 restarted, so a block that was deleted meanwhile is never mistaken for a lost one.
+
+`reserve` names the destination, whose scheduled jobs then wait for the session to end. Earlier
+releases don't send it, and name the destination with `compare`.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Claimant, Seen
 from garage_lite.services.backup.older_node import OlderNodeSource
+from garage_lite.services.backup.priorities import Claim
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
@@ -54,8 +58,9 @@ _CALL_SECONDS: Final = 7 * 86_400.0
 
 
 class _Session:
-    def __init__(self, id: bytes, source: BackupSource) -> None:
-        self.id, self.source = id, source
+    def __init__(self, id: bytes, source: BackupSource, claim: Claim) -> None:
+        self.id, self.source, self.claim = id, source, claim
+        self.holder: asyncio.Task[None] | None = None
         self.renewed = asyncio.Event()
         self.is_open = True
 
@@ -69,17 +74,18 @@ class SourceServer:
 
     def __init__(self, service: BackupService, entropy: Entropy) -> None:
         self._service, self._entropy = service, entropy
-        self._session: _Session | None = None
-        self._holder: asyncio.Task[None] | None = None
+        self._sessions: dict[bytes, _Session] = {}
 
     async def stop(self) -> None:
-        await cancel_and_wait(self._holder)
+        await cancel_and_wait(*(each.holder for each in self._sessions.values()))
 
     async def _open(self) -> list[Any]:
         stack = contextlib.AsyncExitStack()
-        source = await stack.enter_async_context(self._service.source())
-        session = self._session = _Session(self._entropy.token(16), source)
-        self._holder = asyncio.create_task(self._hold(session, stack))
+        id = self._entropy.token(16)
+        stack.callback(self._sessions.pop, id, None)
+        source, claim = await stack.enter_async_context(self._service.command())
+        session = self._sessions[id] = _Session(id, source, claim)
+        session.holder = asyncio.create_task(self._hold(session, stack))
         found = source.claimant
         claimant = [found.owner, found.directories, dict(found.mounts), found.members]
         return [session.id, *claimant, dict(found.seen)]
@@ -103,21 +109,24 @@ class SourceServer:
                 session = self._current(id)
                 if call == ["close"]:
                     session.close()
-                    assert self._holder is not None
-                    await asyncio.wait([self._holder])
+                    assert session.holder is not None
+                    await asyncio.wait([session.holder])
                     return None
+                match call:
+                    case ["reserve" | "compare", str() as address, *_]:
+                        await self._service.dispatcher.reserve(session.claim, address)
                 response = await _respond(session, call)
                 self._current(id)
                 return response
         raise InvalidArgument("This is not a valid backup request.")
 
     def _current(self, id: bytes) -> _Session:
-        if self._session is None or self._session.id != id or not self._session.is_open:
+        if (session := self._sessions.get(id)) is None or not session.is_open:
             raise BackupFailed(
                 "The node no longer holds the blocks for this backup, because the command was"
                 " suspended for too long. Run it again."
             )
-        return self._session
+        return session
 
 
 async def _respond(session: _Session, call: list[Any]) -> Any:
@@ -130,6 +139,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             except asyncio.CancelledError:
                 session.close()
                 raise
+        case ["reserve", str()]:
+            return None
         case ["compare", str() as address, [int(), int(), int(), list() | None] as saved]:
             return await source.compare(address, Saved(*saved))
         case ["begin", str() as address, str() | None as mount]:
@@ -173,6 +184,10 @@ def _streamed(header: Any, parts: Sequence[Buffer]) -> RpcReply:
     return RpcReply([header, sum(map(len, parts))], buffers())
 
 
+def _is_unknown_request(error: BackupFailed) -> bool:
+    return getattr(error.__cause__, "code", None) == InvalidArgument.__name__
+
+
 class _RemoteSource:
     """The command's side; see `BackupSource`."""
 
@@ -212,7 +227,7 @@ class _RemoteSource:
         try:
             opened = await self.call("open", PROTOCOL, seconds=LEASE_SECONDS)
         except BackupFailed as error:
-            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+            if not _is_unknown_request(error):
                 raise
             self._session, owner, *places = await self.call("open", seconds=LEASE_SECONDS)
             self.claimant = Claimant(Owner(*owner), *places)
@@ -221,6 +236,13 @@ class _RemoteSource:
         roots = {address: Seen(*each) for address, each in seen.items()}
         self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
         return True
+
+    async def reserve(self, address: str) -> None:
+        try:
+            await self.call("reserve", address)
+        except BackupFailed as error:
+            if not _is_unknown_request(error):  # An earlier release runs nothing beside a command.
+                raise
 
     async def keep_renewing(self) -> None:
         try:
@@ -269,13 +291,19 @@ class _RemoteSource:
 
 
 @contextlib.asynccontextmanager
-async def running_node(host: Host, client: RpcClient) -> AsyncIterator[BackupSource]:
-    """Use the node that `client` is connected to as a source. Raises BackupFailed."""
+async def running_node(
+    host: Host, client: RpcClient, address: str = ""
+) -> AsyncIterator[BackupSource]:
+    """Use the node that `client` is connected to as the source of a backup into `address`.
+
+    Raises BackupFailed.
+    """
     source = _RemoteSource(client)
     is_current = await source.open()
     async with in_background(source.keep_renewing()):
         try:
             if is_current:
+                await source.reserve(address)
                 yield source
             else:
                 async with threads(1) as (run, stack):

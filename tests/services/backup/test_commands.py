@@ -147,6 +147,7 @@ async def test_a_lease_that_is_not_renewed_ends_the_hold_and_fails_the_run():
         for _ in range(20):
             await server.handle([session, "renew"])
         assert leases.held(bytes(32))
+        await server.handle([None, "open", remote.PROTOCOL])
         with pytest.raises(BackupFailed, match="Another backup"):
             await server.handle([None, "open", remote.PROTOCOL])
         await asyncio.sleep(remote.LEASE_SECONDS)

@@ -88,8 +88,7 @@ async def test_a_failing_destination_does_not_hold_up_the_others():
 
 
 @simulated
-async def test_a_slow_run_yields_and_then_finishes(monkeypatch):
-    monkeypatch.setattr("garage_lite.services.backup.service.TURN_SECONDS", (100, 200))
+async def test_a_slow_run_delays_no_other_and_then_finishes():
     host, box = SimHost(), Box()
     async with serving(host, box) as (node, service):
         await node.put(a=content(1))
@@ -97,7 +96,7 @@ async def test_a_slow_run_yields_and_then_finishes(monkeypatch):
         await service.set_schedule(FRIEND, DAY, False, GENERATED)
         await asyncio.sleep(10)
         await service.set_schedule(FOLDER, DAY)
-        await asyncio.sleep(160)
+        await asyncio.sleep(5)
         friend, folder = service.record.destinations
         assert folder.good_ms and (friend.good_ms, friend.failure) == (None, None)
         assert service.state_of(FRIEND) == "running"

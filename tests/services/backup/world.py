@@ -207,5 +207,5 @@ class Running:
         return {e.key.decode(): await content_of(self.node, bucket, e.key) for e in entries}
 
     async def back_up(self, report=ignore, path=FOLDER, **options):
-        async with self.service.source() as source:
+        async with self.service.source(located(path).address) as source:
             return await create(self.host, source, located(path), report, **options)

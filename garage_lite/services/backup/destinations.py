@@ -1,0 +1,139 @@
+"""A running node's record of its scheduled destinations, and what it needs to reach them.
+
+Every node imports this module, so it imports the rest of the package only when that is needed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import logging
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING, Any, Final
+
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
+from garage_lite.core.health.backups import FRIEND_PREFIX, BackupRecord, BackupSchedule, FailedRun
+from garage_lite.node import Node
+from garage_lite.services.backup.folder_disks import FolderDisks
+from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Location, normal_address
+from garage_lite.services.backup.repository.backend import Backend
+from garage_lite.services.backup.secret_file import SecretFile, Secrets
+
+if TYPE_CHECKING:
+    from garage_lite.services.backup.scheduled import Destination
+    from garage_lite.services.transfer.mirror.bandwidth import Limit
+
+log = logging.getLogger(__name__)
+
+Change = Callable[[BackupRecord], BackupRecord]
+Connect = Callable[[], AbstractAsyncContextManager[Backend]]
+
+MESSAGE_CHARS_MAX: Final = 1000
+
+
+async def import_in_thread(name: str) -> None:
+    """Import a module of this package in a thread, because it would stall the event loop."""
+    await asyncio.to_thread(importlib.import_module, f"{__package__}.{name}")
+
+
+class Destinations:
+    def __init__(self, host: Host, node: Node) -> None:
+        self.host, self.node = host, node
+        self.record = BackupRecord.load(node.state.get)
+        self.secrets = SecretFile(host.files, node.config.metadata_dir)
+        self.connect_friend: Callable[[str], Connect] | None = None
+        """Returns the way to reach the box of the friend with this name."""
+        self.offsite_limits: Sequence[Limit] = ()
+        """The node's own bandwidth limits."""
+        self.disks = FolderDisks(node.disks)
+        self.disks.keep_only(self.addresses())
+        self._recording = asyncio.Lock()
+
+    # --- the record
+
+    def addresses(self) -> list[str]:
+        return [each.address for each in self.record.destinations]
+
+    def scheduled(self, address: str) -> BackupSchedule:
+        """Raises InvalidArgument."""
+        found = self.record.find(address) or self.record.find(normal_address(address))
+        if found is None:
+            raise InvalidArgument(
+                f"No backups into {normal_address(address)[:300]} are scheduled."
+                " `garage-lite backup status` shows the destinations."
+            )
+        return found
+
+    def chosen(self, address: str | None) -> list[str]:
+        """Return the address of one destination, or of all. Raises CallerError."""
+        if address is not None:
+            return [self.scheduled(address).address]
+        if not self.record.destinations:
+            raise NotAllowedHere(
+                "No backup folder is set. Set one with `garage-lite backup schedule`."
+            )
+        return self.addresses()
+
+    async def store(self, change: Change) -> None:
+        """Change the record durably. Raises GarageLiteError, and nothing has changed then."""
+        async with self._recording:
+            changed = change(self.record)
+            await self.node.state.set_together(changed.rows())
+            self.record = changed
+            self.disks.keep_only(self.addresses())
+
+    async def note(self, change: Change) -> None:
+        """Change the record. A node whose metadata takes no writes must still be backed up, so
+        the change then lasts only until the node stops."""
+        async with self._recording:
+            before, self.record = self.record, change(self.record)
+            if self.record is before:
+                return
+            try:
+                await self.node.state.set_together(self.record.rows())
+            except GarageLiteError as error:
+                log.warning("The record of backups can't be saved: %s", error.message)
+
+    async def note_fields(self, address: str, **fields: Any) -> None:
+        await self.note(lambda record: record.changed(address, **fields))
+
+    async def note_failure(self, address: str, message: str) -> None:
+        failure = FailedRun(self.host.clock.now_ms(), message[:MESSAGE_CHARS_MAX])
+        await self.note_fields(address, failure=failure)
+
+    # --- reaching a destination
+
+    def location_of(self, schedule: BackupSchedule, secrets: Secrets | None = None) -> Location:
+        address, connect = schedule.address, None
+        secrets = secrets or self.secrets.of(address)
+        if address.startswith(FRIEND_PREFIX) and self.connect_friend is not None:
+            connect = self.connect_friend(address.removeprefix(FRIEND_PREFIX))
+        return Location(
+            address,
+            passphrase=secrets.passphrase,
+            encrypt=schedule.is_encrypted,
+            credentials=secrets.credentials,
+            region=schedule.region,
+            bandwidth=schedule.bandwidth,
+            connect=connect,
+            limits=() if schedule.is_folder else self.offsite_limits,
+            on=self.disks.of(address),
+        )
+
+    async def location(self, address: str) -> Location:
+        """Return all that is needed to open a scheduled destination. Raises InvalidArgument."""
+        schedule = self.scheduled(address)
+        if schedule.is_encrypted and self.secrets.of(schedule.address).passphrase is None:
+            raise InvalidArgument(
+                f"This node no longer has the passphrase of the backup in {schedule.address}. Set"
+                " the schedule again, with the passphrase."
+            )
+        return self.location_of(schedule)
+
+    async def open(self, location: Location) -> Destination:
+        await import_in_thread("scheduled")
+        from garage_lite.services.backup.scheduled import Destination
+
+        return Destination(self.host, self.node, location)

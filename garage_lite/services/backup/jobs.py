@@ -1,0 +1,87 @@
+"""What the scheduled jobs of a destination do, and what they leave in the node's record.
+
+`runner.py` starts and stops them. Each can be cancelled at any moment, and is then started again.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from typing import TYPE_CHECKING
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.backups import BackupRecord, Progress, Verification
+from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
+from garage_lite.services.backup.repository.backend import BackupFailed
+
+if TYPE_CHECKING:
+    from garage_lite.services.backup.repository.root import Root
+    from garage_lite.services.backup.source import BackupSource
+
+log = logging.getLogger(__name__)
+
+Report = Callable[[Progress], None]
+OpenSource = Callable[[], AbstractAsyncContextManager["BackupSource"]]
+
+
+async def back_up(known: Destinations, address: str, source: OpenSource, report: Report) -> None:
+    """Raises GarageLiteError, also if the new generation is incomplete."""
+    destination = await known.open(await known.location(address))
+    if (schedule := known.scheduled(address)).is_retention_pending:
+        # First, because this frees space on a destination that is full.
+        root = await destination.set_retention(schedule.retention)
+        await known.note(partial(with_root, address, root))
+    root, copied_bytes = await destination.back_up(source(), report)
+    await known.note(partial(with_root, address, root))
+    if found := root.generations[0].problems:
+        # The message is shortened, so the advice goes before the names of the objects.
+        problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
+        raise BackupFailed(f"The backup is incomplete. {problems}")
+    if (last := schedule.verification) and last.error is not None and not last.is_sample:
+        await known.note_fields(address, verification=None)  # it describes an earlier state
+    log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
+
+
+async def verify(known: Destinations, address: str, report: Report, *, sample: bool) -> None:
+    """Verify a backup, or make its daily check. Raises GarageLiteError if it finds a fault."""
+    destination = await known.open(await known.location(address))
+    last = known.scheduled(address).verification
+    if (found := await destination.verify(report, sample=sample)) is None:
+        return
+    # A failure is alerted, and a run follows soon. Lasting damage is alerted only once.
+    is_news = sample and (last is None or last.error != found.message[:MESSAGE_CHARS_MAX])
+    if found.is_damage or (found.is_history_damaged and is_news):
+        await known.note_failure(address, found.message)
+    raise BackupFailed(found.message)
+
+
+async def end_verification(
+    known: Destinations, address: str, error: str | None, *, sample: bool
+) -> None:
+    """Record the result of a `verify` that was not cancelled."""
+    if error is not None:
+        log.error("The verification of %s failed: %s", address, error)
+    message = error and error[:MESSAGE_CHARS_MAX]
+    result = Verification(known.host.clock.now_ms(), message, sample)
+    await known.note_fields(address, verification=result)
+
+
+async def follow_command(known: Destinations, address: str) -> None:
+    """Read what a scheduled destination keeps after `backup create` has written there."""
+    try:
+        found = await (await known.open(await known.location(address))).describe()
+    except GarageLiteError as error:
+        log.info("%s can't be read: %s", address, error.message)
+    else:
+        if found is not None and found.root is not None:
+            await known.note(partial(with_root, address, found.root))
+
+
+def with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
+    """Record what a destination keeps, unless the owner has chosen something else meanwhile."""
+    record, found = record.changed(address, generations=len(root.generations)), record.find(address)
+    if found is None or (found.is_retention_pending and found.retention != root.retention):
+        return record
+    return record.changed(address, retention=tuple(root.retention), is_retention_pending=False)

@@ -1,0 +1,147 @@
+"""Decides which backup jobs of a node are active. No I/O.
+
+A destination has one scheduled job at a time, and different destinations work side by side. A job
+that is stopped waits, and then continues from what is durable. Times are monotonic seconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from garage_lite.core.limits import BACKUP_JOBS_MAX
+
+COMMANDS_MAX: Final = 2
+RESTORES_MAX: Final = 2
+STALL_SECONDS: Final = 30
+"""A job without progress for this long gives its place to one that has not had a place yet."""
+TURN_SECONDS: Final = (300, 900, 3600, 14_400)
+"""How long a job keeps its place while others wait. It grows each time that the job is stopped,
+because every start repeats some work."""
+CHECK_WAIT_SECONDS: Final = 6 * 3600
+"""How long a check or a verification waits for a run into its destination."""
+
+
+class Kind(IntEnum):
+    """In the order of priority."""
+
+    RESTORE = 0
+    HEALING = 1
+    COMMAND = 2
+    RUN = 3
+    VERIFICATION = 4
+    CHECK = 5
+
+    @property
+    def is_scheduled(self) -> bool:
+        """Whether the node starts such a job, and can stop it and start it again."""
+        return self >= Kind.RUN
+
+
+@dataclass(eq=False, slots=True)
+class Claim:
+    """A job that is active, or that waits to be."""
+
+    kind: Kind
+    address: str
+    """Empty until a command has named its destination."""
+    since_s: float
+    """When it last started, or began to wait."""
+    progressed_s: float = 0
+    stops: int = 0
+    """How often it was stopped before it had finished."""
+    is_urgent: bool = False
+    """Whether the owner has just asked for it."""
+    is_stopping: bool = False
+
+    def is_stalled(self, now_s: float) -> bool:
+        return now_s - max(self.progressed_s, self.since_s) >= STALL_SECONDS
+
+    def has_had_turn(self, now_s: float) -> bool:
+        return now_s - self.since_s >= TURN_SECONDS[min(self.stops, len(TURN_SECONDS) - 1)]
+
+
+class Plan(NamedTuple):
+    start: list[Claim]
+    stop: list[Claim]
+
+
+def plan(active: Sequence[Claim], waiting: Sequence[Claim], now_s: float) -> Plan:
+    """Return the waiting jobs to start, and the active ones to stop."""
+    first = [each for each in active if not each.kind.is_scheduled]
+    start = []
+    for claim in waiting:
+        if not claim.kind.is_scheduled and _is_admitted(claim, first, now_s):
+            first.append(claim)
+            start.append(claim)
+    current = {each.address: each for each in active if each.kind.is_scheduled}
+    running = [each for each in current.values() if not each.is_stopping]
+    free = max(1, BACKUP_JOBS_MAX - len(first))  # so that the schedule never stops altogether
+    kept = [each for each in running if not _must_wait(each, first, now_s)]
+    kept = sorted(kept, key=lambda each: (each.is_stalled(now_s), each.kind, each.since_s))[:free]
+    free -= len(kept)
+    ready = [e for e in waiting if e.kind.is_scheduled and not _must_wait(e, first, now_s)]
+    for claim in _next_of_each_destination(ready, now_s):
+        if (other := current.get(claim.address)) is not None:
+            if other in kept and _interrupts(claim, other, now_s):
+                kept.remove(other)
+        elif free:
+            free -= 1
+            start.append(claim)
+        elif (other := _displaced_by(claim, kept, now_s)) is not None:
+            kept.remove(other)
+            start.append(claim)
+    return Plan(start, [each for each in running if each not in kept])
+
+
+def _is_admitted(claim: Claim, active: Sequence[Claim], now_s: float) -> bool:
+    same = [each for each in active if each.kind is claim.kind]
+    if claim.kind is Kind.COMMAND:
+        return len(same) < COMMANDS_MAX
+    # A restore that waits for its destination must not delay one from another destination.
+    counted = [e for e in same if e.address == claim.address or not e.is_stalled(now_s)]
+    return len(counted) < RESTORES_MAX
+
+
+def _must_wait(claim: Claim, first: Sequence[Claim], now_s: float) -> bool:
+    """Return whether a job with priority needs the destination, or the link for its downloads."""
+    downloads = claim.kind is not Kind.RUN and not claim.address.startswith("/")
+    for each in first:
+        is_downloading = each.kind is Kind.RESTORE and not each.address.startswith("/")
+        if each.address == claim.address or (
+            downloads and is_downloading and not each.is_stalled(now_s)
+        ):
+            return True
+    return False
+
+
+def _is_late(claim: Claim, now_s: float) -> bool:
+    return claim.kind is not Kind.RUN and now_s - claim.since_s >= CHECK_WAIT_SECONDS
+
+
+def _next_of_each_destination(waiting: Sequence[Claim], now_s: float) -> list[Claim]:
+    chosen: dict[str, Claim] = {}
+    for claim in sorted(waiting, key=lambda each: (not _is_late(each, now_s), each.kind)):
+        chosen.setdefault(claim.address, claim)
+    return sorted(chosen.values(), key=lambda each: (each.stops > 0, each.since_s))
+
+
+def _interrupts(claim: Claim, other: Claim, now_s: float) -> bool:
+    """Return whether a waiting job stops the active one of the same destination."""
+    if claim.kind < other.kind:
+        return claim.is_urgent or other.has_had_turn(now_s)
+    return _is_late(claim, now_s) and other.has_had_turn(now_s)
+
+
+def _displaced_by(claim: Claim, active: Sequence[Claim], now_s: float) -> Claim | None:
+    """Return the job of another destination that gives up its place, if there is one.
+
+    A slow job can look stalled. The one that started last goes, and it displaces no other for
+    that reason, so that the others finish.
+    """
+    if not claim.stops and (stalled := [each for each in active if each.is_stalled(now_s)]):
+        return max(stalled, key=lambda each: each.since_s)
+    done = [each for each in active if each.has_had_turn(now_s)]
+    return min(done, key=lambda each: each.since_s, default=None)
