@@ -73,6 +73,13 @@ class BackupRestore:
     async def generations(self, backup: FoundBackup, access: BackupAccess) -> list[FoundBackup]:
         return await self._search.generations(backup, access)
 
+    async def states(self, recovery_code: str) -> list[tuple[int, bool]]:
+        from garage_lite.services.friends.codes import decode_recovery
+        from garage_lite.services.friends.recovery import history
+
+        found = await history(decode_recovery(recovery_code), Host().entropy)
+        return [(each.time_us, each.size is None) for each in found]
+
     def start(self, plan: RestorePlan) -> None:
         if self.progress is None:
             self.progress, self.failure = Progress("verify"), None

@@ -57,4 +57,11 @@ COMMANDS: Final = (
         Positional("DIR", "An encrypted backup folder that the node can read", kind="file"),
         run="local.friend:import_backup",
     ),
+    command(
+        "friend export",
+        "Put a friend's backup on a disk, to be carried home",
+        _NAME,
+        Positional("DIR", "A new or empty folder that the node can write to", kind="file"),
+        run="local.friend:export_backup",
+    ),
 )

@@ -16,9 +16,8 @@ from garage_lite.cli.shell.inputs import parsed, read_file
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.times import parse_time
 from garage_lite.core.text.normalize import decode_or_guess, printable
-from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.services.friends import codes, recovery
-from garage_lite.services.friends.protocol import LATEST_US, VAULT_DAYS, Version
+from garage_lite.services.friends.protocol import VAULT_DAYS
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.units import format_size, parse_duration_ms, parse_size
@@ -136,26 +135,35 @@ async def remove(context: Context, api: Api) -> None:
         )
 
 
-async def import_backup(context: Context, api: Api) -> None:
+async def _copy(context: Context, api: Api, kind: str) -> tuple[str, str]:
+    """Run an "import" or an "export" on the node. Return the friend's name and the size."""
     request = {"name": context.values["name"], "folder": absolute_path(context.values["dir"])}
-    friend = await api.call("ImportFriendBackup", request, 600.0, named=False)
+    friend = await api.call(f"{kind.title()}FriendBackup", request, 600.0, named=False)
 
     async def refresh(_: Json) -> Json:
         for each in await api.call("ListFriends", named=False):
-            if each["name"] == friend["name"] and each["import"] is not None:
-                return dict(each["import"])
-        raise CommandFailed("The import was interrupted. Run it again to continue.")
+            if each["name"] == friend["name"] and each[kind] is not None:
+                return dict(each[kind])
+        raise CommandFailed(f"The {kind} was interrupted. Run it again to continue.")
 
-    job = await follow(
-        friend["import"],
-        lambda now: now["isRunning"],
-        refresh,
-        lambda now: f"Imported {format_size(now['doneBytes'])} of {format_size(now['totalBytes'])}",
-        logged=True,
-    )
+    def text(now: Json) -> str:
+        done, total = format_size(now["doneBytes"]), format_size(now["totalBytes"])
+        return f"{kind.title()}ed {done} of {total}"
+
+    job = await follow(friend[kind], lambda now: now["isRunning"], refresh, text, logged=True)
     if job["error"] is not None:
         raise CommandFailed(job["error"])
-    print(f"Imported {format_size(job['totalBytes'])}. {friend['name']} can now back up here.")
+    return friend["name"], format_size(job["totalBytes"])
+
+
+async def import_backup(context: Context, api: Api) -> None:
+    name, size = await _copy(context, api, "import")
+    print(f"Imported {size}. {name} can now back up here.")
+
+
+async def export_backup(context: Context, api: Api) -> None:
+    name, size = await _copy(context, api, "export")
+    print(f"Exported {size}. {name} can restore from this folder, with the backup's passphrase.")
 
 
 def history(context: Context) -> None:
@@ -165,11 +173,7 @@ def history(context: Context) -> None:
         moment = parsed(lambda each: parse_time(each, now), text, "--before: ")
         code = replace(code, before_us=max(int(moment.timestamp() * 1_000_000), 1))
 
-    async def fetch() -> list[Version]:
-        async with recovery.connected(code, SystemEntropy(), announce_wait) as backend:
-            return await backend.history(ROOT, code.before_us or LATEST_US)
-
-    if not (versions := asyncio.run(fetch())):
+    if not (versions := asyncio.run(recovery.history(code, SystemEntropy(), announce_wait))):
         raise CommandFailed(
             f"The friend's box has no state of the backup{' before that time' if text else ''}."
             f" It keeps each one for {VAULT_DAYS} days after it was replaced."

@@ -9,6 +9,7 @@ damage       the host's side: which of a guest's files are known to be damaged
 backend      the guest's side: a backup destination over a link
 recovery     reads a backup with a recovery code, without a node, also after a wipe
 carried      imports a backup folder that a guest has carried over
+carried_home copies a guest's backup into a folder
 service      the friends of a running node
 operations   the admin operations; the only module that a node without friends loads
 """

@@ -132,7 +132,7 @@ class _Body:
         """The guest verifies its files itself."""
 
 
-def _time_us(entry: VersionEntry) -> int:
+def time_us(entry: VersionEntry) -> int:
     stamp = timestamp_from_text(entry.version_id)
     return entry.mtime_ms * 1000 if stamp is None else stamp.clock
 
@@ -183,21 +183,26 @@ class GuestFiles:
     async def put(self, name: str, size: int, pieces: AsyncIterator[Buffer]) -> None:
         await self._node.objects.put(PutRequest(self.bucket, name.encode(), _Body(size, pieces)))
 
+    async def versions(self, prefix: bytes, after: bytes = b"") -> AsyncIterator[VersionEntry]:
+        """Yield the versions and removals of the files, by name and then newest first."""
+        marker: VersionListMarker | None = VersionListMarker(after, None)
+        while marker is not None:
+            page = await page_after(self._node.listing, self.bucket.id, marker, prefix)
+            for entry in page.entries:
+                yield entry
+            marker = page.next
+
     async def _first_versions(
         self, prefix: bytes, after: bytes, before_us: int
     ) -> AsyncIterator[VersionEntry]:
         """Yield the first version of each file that was first written before a time."""
-        marker: VersionListMarker | None = VersionListMarker(after, None)
         first: VersionEntry | None = None
-        while marker is not None:
-            page = await page_after(self._node.listing, self.bucket.id, marker, prefix)
-            for entry in page.entries:
-                if first is not None and entry.key != first.key:
-                    yield first
-                    first = None
-                if not entry.is_marker and _time_us(entry) < before_us:
-                    first = entry
-            marker = page.next
+        async for entry in self.versions(prefix, after):
+            if first is not None and entry.key != first.key:
+                yield first
+                first = None
+            if not entry.is_marker and time_us(entry) < before_us:
+                first = entry
         if first is not None:
             yield first
 
@@ -210,10 +215,10 @@ class GuestFiles:
         if version is None:
             return None
         end = min(offset + length, version.size)
-        content = self._content(version, offset, end) if offset < end else None
+        content = self.content(version, offset, end) if offset < end else None
         return RpcReply([version.timestamp.text, version.size], content)
 
-    async def _content(self, version: ObjectVersion, start: int, end: int) -> AsyncIterator[bytes]:
+    async def content(self, version: ObjectVersion, start: int, end: int) -> AsyncIterator[bytes]:
         """Lost data is sent as zeros. The guest finds it damaged, and can still read the rest."""
         try:
             chunks = await self._node.objects.read(self.bucket.id, version, start, end)

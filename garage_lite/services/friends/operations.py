@@ -17,6 +17,8 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
+    from garage_lite.services.friends.carried import Import
+    from garage_lite.services.friends.carried_home import Export
     from garage_lite.services.friends.protocol import Status
     from garage_lite.services.friends.service import Friends, Friendship
 
@@ -108,8 +110,17 @@ async def import_backup(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friends.named(name))
 
 
+@changes("ExportFriendBackup", password=True, refresh=False)
+async def export_backup(context: AdminContext, fields: AdminFields) -> Any:
+    name, folder = fields.text("name"), fields.text("folder")
+    fields.end()
+    friends = await _friends(context)
+    await friends.start_export(name, folder)
+    return await _friend_json(context, friends.named(name))
+
+
 async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[str, Any]:
-    friend, links, job = friendship.friend, friendship.links, friendship.carried
+    friend, links = friendship.friend, friendship.links
     if friend.key is None:
         state = "invited" if context.clock.now_ms() < friend.expires_ms else "expired"
     else:
@@ -128,13 +139,17 @@ async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[st
         "lastError": links.error.message if state == "offline" and links.error else None,
         "here": await _here_json(friendship),
         "there": there,
-        "import": job
-        and {
-            "isRunning": job.is_running,
-            "doneBytes": job.done_bytes,
-            "totalBytes": job.total_bytes,
-            "error": job.error,
-        },
+        "import": friendship.carried and _copy_json(friendship.carried),
+        "export": friendship.exported and _copy_json(friendship.exported),
+    }
+
+
+def _copy_json(job: Import | Export) -> dict[str, Any]:
+    return {
+        "isRunning": job.is_running,
+        "doneBytes": job.done_bytes,
+        "totalBytes": job.total_bytes,
+        "error": job.error,
     }
 
 

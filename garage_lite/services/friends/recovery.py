@@ -105,6 +105,14 @@ async def connected(
         await listener.close()
 
 
+async def history(
+    code: RecoveryCode, entropy: Entropy, on_wait: Callable[[TcpAddress], None] = lambda _: None
+) -> list[Version]:
+    """Return the states that the host still has, newest first. Raises BackupFailed."""
+    async with connected(code, entropy, on_wait) as backend:
+        return await backend.history(ROOT, code.before_us or LATEST_US)
+
+
 async def root_versions(backend: FriendBackend, before_us: int) -> list[tuple[str, Version]]:
     """Return the newest versions of both copies of the root before a time, newest first."""
     found = [

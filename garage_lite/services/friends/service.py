@@ -29,7 +29,7 @@ from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.mounts import forget_root
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.friends import carried, hosting, protocol, record
+from garage_lite.services.friends import carried, carried_home, hosting, protocol, record
 from garage_lite.services.friends.backend import FriendBackend, no_space
 from garage_lite.services.friends.codes import (
     SECRET_BYTES,
@@ -65,6 +65,7 @@ class Friendship:
         """Links from a key that is not known to be the friend's."""
         self.backend = FriendBackend(f"friend:{friend.name}", self.links)
         self.carried: carried.Import | None = None
+        self.exported: carried_home.Export | None = None
         self.tasks = TaskSet(lambda error: log.error("A task for a friend failed", exc_info=error))
         self._entropy = node.platform.entropy
         self._own_hello, self._on_hello = own_hello, on_hello
@@ -362,6 +363,22 @@ class Friends:
                 raise InvalidArgument(coded("friend.importing", "An import is already running."))
             friendship.carried = await carried.prepare(friendship.files, folder)
             friendship.tasks.spawn(carried.run(friendship.files, friendship.carried))
+
+    async def start_export(self, name: str, folder: str) -> None:
+        """A copy into the same folder that is still running goes on. Raises GarageLiteError."""
+        async with self._commands:
+            friendship, config = self.named(name), self._node.config
+            if friendship.friend.bucket is None:
+                raise InvalidArgument(coded("friend.no_guest", "This friend has no space here."))
+            if (job := friendship.exported) is not None and job.is_running:
+                if str(job.folder) == folder:
+                    return
+                raise InvalidArgument(coded("friend.exporting", "A copy is already running."))
+            own = [config.metadata_dir, *(each.path for each in config.data_dir)]
+            now_us = self._node.platform.clock.now_us()
+            job = await carried_home.prepare(friendship.files, folder, now_us, own)
+            friendship.exported = job
+            friendship.tasks.spawn(carried_home.run(friendship.files, job))
 
 
 def _is_loopback(host: str | None) -> bool:

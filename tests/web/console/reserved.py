@@ -14,11 +14,11 @@ ADMIN_OPERATIONS = """
     GetCurrentAdminTokenInfo GetDynamicDns GetFriendRecoveryCode GetHttpsStatus GetImport
     GetNewBucketEncryption GetNodeHealth GetNodeInfo GetNodeStatistics GetNotificationQueues
     GetPublicAddresses GetUpdateStatus GetWorkerInfo GetWorkerVariable GiveUpClusterKey
-    ImportClusterKeys ImportFriendBackup ImportKey InspectObject InstallUpdate InviteClusterNode
-    InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens ListBackupGenerations
-    ListBackupRestores ListBlockErrors ListBucketPurges ListBucketRestores ListClusterEvents
-    ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends ListImportSourceBuckets
-    AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk
+    ImportClusterKeys ImportFriendBackup ExportFriendBackup ImportKey InspectObject InstallUpdate
+    InviteClusterNode InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens
+    ListBackupGenerations ListBackupRestores ListBlockErrors ListBucketPurges ListBucketRestores
+    ListClusterEvents ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends
+    ListImportSourceBuckets AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk
     ListImports ListKeys ListLosses ListMirrors ListNotificationRules ListNotificationTargets
     ListRecoveryKits ListWorkers MarkClusterKeysSaved PreviewBucketPurge PreviewClusterLayoutChanges
     PreviewLostNodeRemoval PurgeBlocks PurgeBucketWrites RemoveBucketKeyPreset RemoveClusterNode
@@ -33,20 +33,19 @@ ADMIN_OPERATIONS = """
 """
 ADMIN_ROUTES = """
     GET:/api/alerts GET:/api/alerts/settings GET:/api/audit GET:/api/backup/disks
-    GET:/api/backup/suggestion
-    GET:/api/backup/places GET:/api/box GET:/api/box/addresses GET:/api/box/report GET:/api/events
-    GET:/api/history GET:/api/nearby GET:/api/password-operations GET:/api/recovery-kit
-    GET:/api/update GET:/disks GET:/maintenance GET:/maintenance/move GET:/maintenance/repair
-    GET:/api/box/disk-job DELETE:/api/box/disk-job POST:/api/box/disk-job/cancel
-    GET:/maintenance/remove POST:/maintenance/remove
+    GET:/api/backup/suggestion GET:/api/backup/places GET:/api/box GET:/api/box/addresses
+    GET:/api/box/report GET:/api/events GET:/api/history GET:/api/nearby
+    GET:/api/password-operations GET:/api/recovery-kit GET:/api/update GET:/disks GET:/maintenance
+    GET:/maintenance/move GET:/maintenance/repair GET:/api/box/disk-job DELETE:/api/box/disk-job
+    POST:/api/box/disk-job/cancel GET:/maintenance/remove POST:/maintenance/remove
     GET:/maintenance/back POST:/maintenance/back GET:/maintenance/retry POST:/maintenance/retry
     GET:/setup/backup GET:/setup/backup/generation GET:/setup/backup/passphrase GET:/setup/bucket
     GET:/setup/cluster GET:/setup/connect GET:/setup/done GET:/setup/place GET:/setup/restore
     GET:/setup/restoring GET:/setup/storage POST:/api/alerts/settings POST:/api/alerts/test
-    POST:/api/backup/carried POST:/api/backup/off POST:/api/backup/schedule POST:/api/backup/sheet
-    POST:/api/box/addresses POST:/api/box/clock POST:/api/box/name POST:/api/box/power
-    POST:/api/box/wifi POST:/api/objects/{bucket}/share POST:/api/pairing/adopt
-    POST:/api/pairing/look POST:/api/pairing/read POST:/api/reachability
+    POST:/api/backup/carried POST:/api/backup/carried-home POST:/api/backup/off
+    POST:/api/backup/schedule POST:/api/backup/sheet POST:/api/box/addresses POST:/api/box/clock
+    POST:/api/box/name POST:/api/box/power POST:/api/box/wifi POST:/api/objects/{bucket}/share
+    POST:/api/pairing/adopt POST:/api/pairing/look POST:/api/pairing/read POST:/api/reachability
     POST:/api/reachability/router POST:/api/recovery-kit POST:/api/update POST:/disks
     POST:/maintenance/cancel POST:/maintenance/move POST:/maintenance/repair POST:/setup/again
     POST:/setup/backup POST:/setup/backup/cancel POST:/setup/backup/generation

@@ -10,6 +10,7 @@ from garage_lite.services.backup.errors import BackupFailed as BackupFailed
 
 ROOT: Final = "garage-lite-backup"
 ROOT_COPY: Final = f"{ROOT}.copy"
+KEY_FILE: Final = f"{ROOT}.key"
 
 
 class DestinationFull(BackupFailed):

@@ -10,6 +10,7 @@
     POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
     POST /api/backup/off        {"password", "destination"}; also unmounts its disk
     POST /api/backup/carried    {"password", "name", "volume"}: a friend's backup from a disk
+    POST /api/backup/carried-home   the same fields: a friend's backup to a disk
 
 The lists are empty without the privileged service.
 """
@@ -293,21 +294,33 @@ async def switch_off(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def import_disk(ctx: RequestContext) -> web.StreamResponse:
+    return await _copy_with_disk(ctx, "ImportFriendBackup")
+
+
+async def export_disk(ctx: RequestContext) -> web.StreamResponse:
+    return await _copy_with_disk(ctx, "ExportFriendBackup")
+
+
+async def _copy_with_disk(ctx: RequestContext, operation: str) -> web.StreamResponse:
     fields, disks = await ctx.json(), ctx.console.carried_disks
     await require_password(ctx, str(fields.get("password", "")))
     volume = str(fields.get("volume"))
     with _explaining_refusals(ctx):
         async with ctx.console.backup_lock:
             try:
-                folder = await _carried_folder(ctx, (await _attach(ctx, volume))["path"])
+                parent = (await _attach(ctx, volume))["path"]
+                if operation == "ImportFriendBackup":
+                    folder = await _carried_folder(ctx, parent)
+                else:
+                    folder = f"{parent}/friend-{re.sub('[^a-z0-9-]', '', str(fields.get('name')))}"
                 request = {"name": fields.get("name"), "folder": folder}
-                friend = await operations.call(ctx.node.admin, "ImportFriendBackup", request)
+                friend = await operations.call(ctx.node.admin, operation, request)
             except AdminError:
                 with contextlib.suppress(Refused):  # the first error is the one to report
                     await _detach_others(ctx)
                 raise
             if volume not in disks:
-                disks[volume] = asyncio.create_task(_detach_after_imports(ctx, volume))
+                disks[volume] = asyncio.create_task(_detach_after_copies(ctx, volume))
     ctx.audited["name"] = friend["name"]
     return as_json(friend)
 
@@ -326,14 +339,15 @@ async def _carried_folder(ctx: RequestContext, parent: str) -> str:
     return f"{parent}/{found[0]}"
 
 
-async def _detach_after_imports(ctx: RequestContext, volume: str) -> None:
+async def _detach_after_copies(ctx: RequestContext, volume: str) -> None:
     console = ctx.console
     try:
         while volume in console.carried_disks:
             await asyncio.sleep(IMPORT_POLL_SECONDS)
             async with console.backup_lock:
                 friends = await operations.call(ctx.node.admin, "ListFriends", {})
-                if not any(each["import"] and each["import"]["isRunning"] for each in friends):
+                jobs = [each[kind] for each in friends for kind in ("import", "export")]
+                if not any(job and job["isRunning"] for job in jobs):
                     del console.carried_disks[volume]
                     await _detach_others(ctx)
     except (AdminError, Refused) as error:
@@ -348,4 +362,5 @@ ROUTES: Final = (
     Route("POST", "/api/backup/sheet", show_sheet),
     Route("POST", "/api/backup/off", switch_off),
     Route("POST", "/api/backup/carried", import_disk),
+    Route("POST", "/api/backup/carried-home", export_disk),
 )

@@ -159,6 +159,11 @@ class Restorer(Protocol):
         one entry says why. Raises Refused."""
         ...
 
+    async def states(self, recovery_code: str) -> list[tuple[int, bool]]:
+        """Return when a friend's box received each state of a backup (us), and whether that was a
+        deletion, newest first. Raises GarageLiteError."""
+        ...
+
     def start(self, plan: RestorePlan) -> None:
         """Restore in the background unless a restore is running, then finish the wizard and start
         the node."""

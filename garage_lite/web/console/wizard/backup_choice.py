@@ -10,6 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.privileged.protocol import Refused
@@ -17,6 +18,7 @@ from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
 from garage_lite.web.console.state.page import (
     button,
+    checkbox,
     disk_error_text,
     document,
     field,
@@ -31,6 +33,7 @@ from garage_lite.web.console.wizard.backup_opening import (
     proceed,
     summary,
 )
+from garage_lite.web.console.wizard.backup_states import states_page
 from garage_lite.web.console.wizard.steps import step
 
 PATH: Final = CHOICE_PAGE
@@ -55,6 +58,10 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             before_us = _time_us(fields.get("before_utc") or fields.get("before", ""))
             if before_us is None or before_us > ctx.console.clock.now_us():
                 return await _page(ctx, ctx.t("friends.before_wrong"), fields)
+            if re.fullmatch("[0-9]{1,18}", fields.get("state", "")):  # It is on the host's clock.
+                before_us = int(fields["state"])
+            elif "earlier" in fields and not before_us:
+                return await _list_states(ctx, fields)
             access = BackupAccess(recovery_code=fields.get("code", ""), before_us=before_us)
             found = [FoundBackup(FRIEND_PREFIX)]
         elif choice == OTHER:
@@ -79,6 +86,17 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
     if found[0].problem:
         return await _page(ctx, ctx.message(found[0].problem), fields)
     return await proceed(ctx, found, access)
+
+
+async def _list_states(ctx: RequestContext, fields: Mapping[str, str]) -> web.Response:
+    code = fields.get("code", "")
+    try:
+        states = await ctx.machine.restorer.states(code)
+    except GarageLiteError as error:
+        return await _page(ctx, ctx.message(error.message), fields)
+    if all(is_deleted for _, is_deleted in states):
+        return await _page(ctx, ctx.t("friends.versions_none"), fields)
+    return states_page(ctx, code, states)
 
 
 def _time_us(text: str) -> int | None:
@@ -132,7 +150,7 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
     secret = field("secret", t("key.secret"), 'type="password" autocomplete="off"')
     before = escape(fields.get("before", ""))
     now = text_with_time(ctx, "friends.now", ctx.console.clock.now_ms())
-    label = t("friends.before")
+    label, is_open = t("friends.before"), bool(before) or "earlier" in fields
     time = f'type="datetime-local" value="{before}" data-local-label="{escape(label)}"'
     return (
         option(OTHER, t("storage.elsewhere"), t("storage.elsewhere_hint"))
@@ -140,7 +158,8 @@ def _typed_choices(ctx: RequestContext, fields: Mapping[str, str], chosen: str) 
         + option(FRIEND, t("friends.source"), t("friends.source_hint"))
         + '<div class="friend stack">'
         + text("code", t("friends.recovery_code"), t("friends.recovery_hint"))
-        + f"<details{' open' * bool(before)}><summary>{escape(t('friends.stolen'))}</summary>"
+        + f"<details{' open' * is_open}><summary>{escape(t('friends.stolen'))}</summary>"
+        + checkbox("earlier", t("friends.versions_list"), checked="earlier" in fields)
         + field("before", f"{label} (UTC)", time, hint=t("friends.before_hint"))
         + f'<p class="hint">{now}</p></details></div>'
         + option(SERVER, t("destination.server"), t("restore.server_hint"))

@@ -46,37 +46,42 @@ function usage(where, { used, space, lastRunAt }) {
   return html`<dt>${t(where)}</dt><dd>${amount}${lastRunAt && ` · ${t("friends.last_run", { when: dateTime(lastRunAt) })}`}</dd>`;
 }
 
-const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carried, open }) => html`<article class="stack transfer" aria-label=${name}>
+const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carried, export: exported, open }) => html`<article class="stack transfer" aria-label=${name}>
   <div class="spread"><h3>${name}</h3><${Tag} kind=${KINDS[state]}>${t(`friends.state_${state}`)}<//></div>
   ${state === "invited" && html`<p class="soft small-text">${t("friends.until", { when: dateTime(expiresAt) })}</p>`}
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
   ${isScheduled && there?.used === 0 && html`<${Notice} kind="bad">${t("friends.gone")}<//>`}
-  ${carried && html`<${ImportJob} ...${carried} />`}
+  ${carried && html`<${CopyJob} kind="import" ...${carried} />`}
+  ${exported && html`<${CopyJob} kind="export" ...${exported} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
     ${here && !here.lastRunAt && !carried?.isRunning && html`<button class="button small" onClick=${() => open(ImportDialog)}>${t("friends.import")}</button>`}
+    ${here?.lastRunAt && !exported?.isRunning && html`<button class="button small" onClick=${() => open(ExportDialog)}>${t("friends.export")}</button>`}
     <button class="button small" onClick=${() => open(RemoveDialog)}>${t("friends.remove")}</button></div></article>`;
 
-const ImportJob = ({ isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
-  status=${!isRunning && !error && t("friends.imported")}
-  progress=${isRunning && { label: t("friends.import"), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
+const CopyJob = ({ kind, isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
+  status=${!isRunning && !error && t(`friends.${kind}ed`)}
+  progress=${isRunning && { label: t(`friends.${kind}`), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
 
-/** Imports the first copy of a friend's backup, from a disk or from a folder. */
-function ImportDialog({ friend: { name }, close, next }) {
+const ImportDialog = (props) => html`<${CopyDialog} kind="import" path="/api/backup/carried" operation="ImportFriendBackup" ...${props} />`;
+const ExportDialog = (props) => html`<${CopyDialog} kind="export" path="/api/backup/carried-home" operation="ExportFriendBackup" ...${props} />`;
+
+/** Copies a friend's backup from or to a disk or a folder. */
+function CopyDialog({ kind, path, operation, friend: { name }, close, next }) {
   const result = useQuery(() => request("/api/backup/disks"), []);
   const [picked, setPicked] = useState(null);
   const volumes = (result.data?.volumes ?? []).filter((each) => !each.holdsData);
   const volume = picked ?? volumes.find((each) => !each.isCurrent)?.id ?? "";
   const submit = async ({ folder, password }) => {
-    if (volume) await request("/api/backup/carried", { body: { name, volume, password } });
-    else await change("ImportFriendBackup", { name, folder: folder.trim() }, undefined, password);
+    if (volume) await request(path, { body: { name, volume, password } });
+    else await change(operation, { name, folder: folder.trim() }, undefined, password);
     await next(null);
   };
   const choice = (id, title, text) => html`<label key=${id} class="choice">
     <input type="radio" name="place" checked=${id === volume} onChange=${() => setPicked(id)} />
     <span><strong>${title}</strong><span class="hint">${text}</span></span></label>`;
-  return html`<${FormDialog} title=${t("friends.import")} action=${t("friends.import_start")} close=${close} submit=${submit}>
-    <p class="hint">${t("friends.import_hint", { name })}</p><${QueryResult} result=${result}>${() => null}<//>
-    <fieldset class="stack"><legend class="hidden-text">${t("friends.import_source")}</legend>
+  return html`<${FormDialog} title=${t(`friends.${kind}`)} action=${t(`friends.${kind}_start`)} close=${close} submit=${submit}>
+    <p class="hint">${t(`friends.${kind}_hint`, { name })}</p><${QueryResult} result=${result}>${() => null}<//>
+    <fieldset class="stack"><legend class="hidden-text">${t(`friends.${kind}_source`)}</legend>
       ${volumes.map((each) => choice(each.id, diskTitle(each), volumeFacts(each)))}
       ${choice("", t("storage.folder"), t("storage.elsewhere_hint"))}
       <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>
