@@ -234,7 +234,7 @@ BACKUP_PACKS_IN_MEMORY: Final = 2
 """Two uploads at once keep a link busy while one of them waits for its response."""
 BACKUP_RANGE_BYTES: Final = 2 * MIB
 """One request for a part of a backup's pack. A backup reads four at once."""
-BACKUP_SCRATCH_BYTES: Final = 2 * MIB
+BACKUP_SCRATCH_BYTES: Final = 1792 * KIB
 """The cache of a backup's temporary database. A query may take as much to sort, and again for a
 temporary table."""
 BACKUP_CACHE_BYTES: Final = 512 * KIB
