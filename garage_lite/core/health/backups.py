@@ -136,6 +136,8 @@ class Progress(NamedTuple):
     """The number of blocks or metadata pieces in this phase, or 0 if it is unknown."""
     size: int = 0
     """Bytes copied or read so far."""
+    total_size: int = 0
+    """What `size` is expected to be at the end of this phase, or 0 if that is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     cluster_source a cluster as a source
     running        makes a running node a source
     staging        finds the rows that a generation keeps
+    changes        finds what has changed since the previous generation
     copying        copies the rows and blocks of a source
     create         adds a generation to a backup
     verify         checks a backup, in full or by a sample

@@ -2,17 +2,29 @@
 
 A run makes all new packs durable, then replaces the root, and only then removes what no generation
 needs. The packs of an interrupted run are found again by the next one.
+
+A long first backup begins with a checkpoint: an incomplete generation that has all rows, and lacks
+the blocks that are still to be sent. Each block can therefore be restored as soon as it has
+arrived. The next generation replaces it.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass, replace
+from typing import Final
 
 from garage_lite.core.health.backups import GoodBackup, Progress
-from garage_lite.services.backup.contents import TABLES
+from garage_lite.core.ids import BucketId
+from garage_lite.services.backup.changes import (
+    Changes,
+    StageEverything,
+    Totals,
+    changes_since_newest,
+    note_whole,
+)
 from garage_lite.services.backup.copying import Copy
 from garage_lite.services.backup.copying import Report as Report
 from garage_lite.services.backup.format1 import convert
@@ -27,19 +39,23 @@ from garage_lite.services.backup.repository.backend import (
     DestinationFull,
 )
 from garage_lite.services.backup.repository.blobs import BlobWriter
+from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
 from garage_lite.services.backup.repository.retention import Retention
-from garage_lite.services.backup.repository.root import Generation, Root, Summary
+from garage_lite.services.backup.repository.root import CHECKPOINT, Generation, Root, Summary
 from garage_lite.services.backup.repository.tables import (
-    Chunk,
     Manifest,
-    read_manifest,
+    Tables,
+    read_tables,
     write_manifest,
-    write_table,
 )
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.staging import Staging
 
 log = logging.getLogger(__name__)
+
+UNFINISHED: Final = "The first backup has not finished, and has only the data that was sent so far"
+_CHECKPOINT_PACKS: Final = 2
+"""A first backup of fewer packs has no checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +79,13 @@ async def create(
     check_all: bool = False,
     retention: Retention | None = None,
     may_create: bool = True,
+    left_out: Collection[BucketId] = (),
 ) -> Created:
     """Add a generation to the backup at `location`, and return once it is durable.
 
     `check_all` reads all that the backup already has and replaces what is damaged, as a run does
-    after a verification has found damage. `retention` replaces the backup's policy. See
+    after a verification has found damage. `retention` replaces the backup's policy. The buckets
+    in `left_out` are saved without their contents. See
     `claim_repository` for `force` and `may_create`. The result may be incomplete; see
     `Generation.problems`. Raises GarageLiteError, and every generation that the policy keeps is
     then still whole.
@@ -83,11 +101,8 @@ async def create(
         try:
             await convert(repository, writer)
             await _check(repository, report, check_all)
-            generation, copied_blocks = await _write_generation(source, repository, writer, report)
-            old = repository.root
-            generations = (generation, *old.generations)
-            root = replace(old, retention=retention or old.retention, generations=generations)
-            await repository.commit(root.retained())
+            run = _Run(source, repository, writer, report, left_out, retention)
+            generation = await run.add_generation()
         except DestinationFull:
             if location.is_folder:
                 await _free_added_packs(repository, writer)
@@ -103,7 +118,7 @@ async def create(
         await source.succeeded(
             GoodBackup(summary.made_ms, address, summary.objects, generation.size)
         )
-    return Created(repository.root, copied_blocks, copied_bytes)
+    return Created(repository.root, run.copied_blocks, copied_bytes)
 
 
 async def _compare(source: BackupSource, address: str, root: Root) -> None:
@@ -132,50 +147,102 @@ async def _check(repository: Repository, report: Report, check_all: bool) -> Non
     await repository.blobs.check(advance, everything=check_all or await repository.damage_found())
 
 
-async def _write_generation(
-    source: BackupSource, repository: Repository, writer: BlobWriter, report: Report
-) -> tuple[Generation, int]:
-    """Store all that a new generation needs. Return it, and the number of copied blocks."""
-    blobs = repository.blobs
-    staging = await blobs.scratch.run(Staging, blobs.scratch.db, blobs.has)
-    copy = Copy(source, writer, staging, report)
-    totals = await copy.everything()
-    origin = await source.origin()
-    previous = await _previous_tables(repository)
-    tables: dict[int, list[Chunk]] = {}
-    for table in TABLES:
-        if chunks := await write_table(writer, copy.kept_rows(table), previous.get(table, ())):
-            tables[table] = chunks
-    manifest = await write_manifest(writer, Manifest(origin.settings, tables))
-    await writer.write_index()
-    summary = Summary(
-        origin.made_ms,
-        origin.hostname,
-        origin.version,
-        len(staging.buckets),
-        staging.objects,
-        staging.object_bytes,
-        totals.blocks,
-        origin.run,
-    )
-    generation = Generation(
-        summary,
-        manifest,
-        await blobs.scratch.run(staging.kept_bytes),
-        totals.block_bytes,
-        totals.lost_blocks,
-        [*origin.problems, *totals.problems],
-        list(source.claimant.members),
-        origin.history,
-    )
-    return generation, copy.copied_blocks
+@dataclass(slots=True)
+class _Run:
+    source: BackupSource
+    repository: Repository
+    writer: BlobWriter
+    report: Report
+    left_out: Collection[BucketId]
+    retention: Retention | None
+    copied_blocks: int = 0
+
+    async def add_generation(self) -> Generation:
+        """Store all that a new generation needs, and commit it."""
+        blobs, generation = self.repository.blobs, None
+        losses = await blobs.scratch.run(blobs.index.losses)
+        try:
+            if changes := await changes_since_newest(self.repository, losses):
+                generation = await self._write(changes)
+        except (BackupDamaged, StageEverything) as error:
+            log.info("The backup can't build on its newest generation: %s", error.message)
+        generation = generation or await self._write(None)
+        await self._commit(generation)
+        if generation.is_complete:
+            await note_whole(blobs, generation, losses)
+        return generation
+
+    async def _commit(self, generation: Generation) -> None:
+        old = self.repository.root
+        generations = (generation, *(each for each in old.generations if not each.is_checkpoint))
+        root = replace(old, retention=self.retention or old.retention, generations=generations)
+        await self.repository.commit(root.retained())
+
+    async def _write(self, changes: Changes | None) -> Generation:
+        source, repository, blobs = self.source, self.repository, self.repository.blobs
+        await self.writer.flush()
+        staging = await blobs.scratch.run(Staging, blobs.scratch.db, blobs.has, self.left_out)
+        copy = Copy(source, self.writer, staging, self.report, changes)
+        await copy.stage()
+        # Up to here, little or nothing has been sent. This much follows, before compression:
+        wanted_bytes = copy.wanted_bytes + staging.lacking_bytes
+        tables = None
+        is_first = all(each.is_checkpoint for each in repository.root.generations)
+        if is_first and wanted_bytes >= _CHECKPOINT_PACKS * TARGET_BYTES[Kind.DATA]:
+            tables = await copy.write_tables(await _previous_tables(repository))
+            await self._commit(await self._checkpoint(copy, staging, tables))
+            await source.committed(repository.location.address, repository.seen)
+        try:
+            await copy.copy_blocks()
+        finally:
+            self.copied_blocks += copy.copied_blocks
+        totals, lost = await copy.totals()
+        if tables is None or source.claimant.members:
+            tables = await copy.write_tables(await _previous_tables(repository))
+        return await self._generation(staging, tables, totals, lost, await copy.problems(lost))
+
+    async def _checkpoint(self, copy: Copy, staging: Staging, tables: Tables) -> Generation:
+        totals, unsent = await copy.totals()
+        totals = totals._replace(block_bytes=totals.block_bytes + copy.wanted_bytes)
+        generation = await self._generation(staging, tables, totals, unsent, [])
+        history = generation.history | {CHECKPOINT: True}
+        return replace(generation, problems=[UNFINISHED, *generation.problems], history=history)
+
+    async def _generation(
+        self, staging: Staging, tables: Tables, totals: Totals, lost: int, problems: list[str]
+    ) -> Generation:
+        """Write the manifest and the index."""
+        origin = await self.source.origin()
+        manifest = await write_manifest(self.writer, Manifest(origin.settings, tables))
+        await self.writer.write_index()
+        summary = Summary(
+            origin.made_ms,
+            origin.hostname,
+            origin.version,
+            len(staging.buckets),
+            totals.objects,
+            totals.object_bytes,
+            totals.blocks,
+            origin.run,
+        )
+        left_out = sorted(bucket.hex() for bucket in staging.buckets.intersection(self.left_out))
+        return Generation(
+            summary,
+            manifest,
+            totals.metadata_bytes,
+            totals.block_bytes,
+            lost,
+            [*origin.problems, *problems],
+            list(self.source.claimant.members),
+            origin.history | ({"left_out": left_out} if left_out else {}),
+        )
 
 
-async def _previous_tables(repository: Repository) -> Mapping[int, Sequence[Chunk]]:
+async def _previous_tables(repository: Repository) -> Tables:
     for generation in repository.root.generations:
         if generation.format1 is None:
             try:
-                return (await read_manifest(repository.blobs, generation.manifest)).tables
+                return await read_tables(repository.blobs, generation.manifest)
             except BackupDamaged as error:
                 log.warning("An earlier generation is damaged: %s", error.message)
     return {}

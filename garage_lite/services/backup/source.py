@@ -187,7 +187,9 @@ class Metadata:
         self._host = host
         findings = Findings()
         new_id = host.entropy.token(16)
-        self.rows = examine(host.files, directory, SUFFIX_BYTES, new_id, findings, cache_bytes=MIB)
+        self.rows = examine(
+            host.files, directory, SUFFIX_BYTES, new_id, findings, MIB, trust_checksums=True
+        )
         stack.callback(self.rows.close)
         self.damage = [
             f"The node's metadata is damaged: {each.where.rpartition('/')[2]}: {each.text}"

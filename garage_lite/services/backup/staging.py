@@ -3,6 +3,7 @@
     named     versions and uploads; `resolve` deletes those that are not live
     content   inline data, parts, part lists and pages, with the number of their live users
     plain     the rows of all other tables
+    lacking   the external values that are still to be written
     uses      one row for each time that a block gained or lost a user
     broken    the objects that lack content or their newest version, by their `object_prefix`
     unchanged the broken objects that were the same when they were read again
@@ -25,6 +26,7 @@ from blake3 import blake3
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId, DataId
+from garage_lite.core.limits import KIB
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, decode_page, decode_part_list
 from garage_lite.core.model.buckets import Bucket
@@ -42,24 +44,31 @@ if TYPE_CHECKING:
     import sqlite3
 
 _ROWS_PER_STEP: Final = 512
+_VALUE_BYTES_PER_STEP: Final = 512 * KIB
 _NAMED_TABLES: Final = (Table.OBJECT, Table.UPLOAD)
 _CONTENT_TABLES: Final = (Table.INLINE, Table.PART, Table.PAGE, Table.PART_LIST)
-_MALFORMED: Final = (StorageFailed, ValueError, TypeError, LookupError)
+MALFORMED: Final = (StorageFailed, ValueError, TypeError, LookupError)
 _ROW: Final = "(key PRIMARY KEY, value, size, users DEFAULT {}) WITHOUT ROWID"
 """`size` is null unless `value` is the hash of an external value."""
-_SCHEMA: Final = (
-    f"CREATE TABLE named {_ROW.format(1)}",
-    f"CREATE TABLE content {_ROW.format(0)}",
-    f"CREATE TABLE plain {_ROW.format(1)}",
-    "CREATE TABLE uses (block, size, clock, change)",
-    "CREATE TABLE broken (name PRIMARY KEY, problem) WITHOUT ROWID",
-    "CREATE TABLE unchanged (name PRIMARY KEY) WITHOUT ROWID",
-)
+_SCHEMA: Final = {
+    "named": _ROW.format(1),
+    "content": _ROW.format(0),
+    "plain": _ROW.format(1),
+    "lacking": "(blob UNIQUE, key, compressed, data)",
+    "owners": "(row, rank INTEGER)",
+    "used": "(change, key)",
+    "uses": "(block, size, clock, change)",
+    "broken": "(name PRIMARY KEY, problem) WITHOUT ROWID",
+    "unchanged": "(name PRIMARY KEY) WITHOUT ROWID",
+}
 USED_BLOCKS: Final = (
     "SELECT block, size, min(clock) AS clock, min(rowid) AS number FROM uses"
     " GROUP BY block HAVING sum(change) > 0"
 )
 """Each block of a live version once. `clock` and `number` give the order of their uploads."""
+LACKING_VALUES: Final = (
+    "SELECT rowid FROM lacking ORDER BY (SELECT rank FROM owners WHERE row = key), rowid"
+)
 _BLOCK_MISSING: Final = ""
 """The problem of an object whose rows are complete."""
 ALL_OBJECTS: Final = bytes((Table.OBJECT,))
@@ -74,13 +83,22 @@ def _place_of(table: int) -> str:
 class Staging:
     """The rows of one run. Stage the catalog first, and call `learn_catalog`."""
 
-    def __init__(self, db: sqlite3.Connection, has_blob: Callable[[bytes], bool]) -> None:
+    def __init__(
+        self,
+        db: sqlite3.Connection,
+        has_blob: Callable[[bytes], bool],
+        left_out: Iterable[BucketId] = (),
+    ) -> None:
+        """This discards the rows of an earlier `Staging` of the database."""
         self._db, self._has_blob = db, has_blob
-        for statement in _SCHEMA:
-            db.execute(statement)
+        for table, columns in _SCHEMA.items():
+            db.execute(f"DROP TABLE IF EXISTS {table}")
+            db.execute(f"CREATE TABLE {table} {columns}")
+        self.lacking_bytes = 0
+        self._has_owners = False
         self.buckets: set[BucketId] = set()
         """The buckets that are not deleted."""
-        self.left_out: set[BucketId] = set()
+        self.left_out = set(left_out)
         """The buckets whose contents are not backed up."""
         self.objects = self.object_bytes = self.malformed_rows = 0
         self._catalog = CatalogCheck()
@@ -97,9 +115,8 @@ class Staging:
                     if row.deleted or is_guest_bucket(row):
                         self.left_out.add(row.id)
 
-    def add(self, rows: Iterable[tuple[bytes, bytes]]) -> dict[bytes, StoredBlock]:
-        """Stage rows, and return the external values that the backup lacks."""
-        lacking: dict[bytes, StoredBlock] = {}
+    def add(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Stage rows. The external values that the backup lacks go to the table `lacking`."""
         by_table: dict[int, list[tuple[bytes, bytes, int | None]]] = {}
         for key, value in rows:
             if not self._is_wanted(key, value):
@@ -108,13 +125,42 @@ class Staging:
             if is_external(key, value):
                 blob = blake3(value).digest()
                 if not self._has_blob(blob):
-                    lacking[blob] = stored_form(value)[1]
+                    stored = stored_form(value)[1]
+                    row = blob, key, stored.compressed, b"".join(stored.buffers)
+                    self._db.execute("INSERT OR IGNORE INTO lacking VALUES (?, ?, ?, ?)", row)
+                    self.lacking_bytes += stored.size
                 value, size = blob, len(value)
             by_table.setdefault(table_of(key), []).append((key, value, size))
         for table, some in by_table.items():
             statement = f"REPLACE INTO {_place_of(table)} (key, value, size) VALUES (?, ?, ?)"
             self._db.executemany(statement, some)
-        return lacking
+
+    def rank_inline_rows(self) -> Iterator[None]:
+        """Fill the table `owners` once, with the place of each inline row's version among all.
+
+        Inline rows are ordered by random ids, but neighbouring objects are restored together.
+        """
+        if self._has_owners:
+            return
+        self._has_owners, db = True, self._db
+        for rank, (key, _, _) in enumerate(self._rows("named", ALL_OBJECTS)):
+            with contextlib.suppress(*MALFORMED):  # `resolve` counts it.
+                row = rowkeys.inline_row(bucket_of(key), rowkeys.timestamp_of(key).id)
+                db.execute("INSERT INTO owners VALUES (?, ?)", (row, rank))
+            if rank % (8 * _ROWS_PER_STEP) == _ROWS_PER_STEP:
+                yield
+        db.execute("CREATE INDEX owners_by_row ON owners (row, rank)")
+
+    def lacking_values(self, numbers: Sequence[tuple[int]]) -> list[tuple[bytes, StoredBlock]]:
+        """Return the first few of these rows of `lacking`."""
+        found, size = [], 0
+        for number in numbers:
+            statement = "SELECT blob, compressed, data FROM lacking WHERE rowid = ?"
+            ((blob, is_compressed, data),) = self._db.execute(statement, number)
+            found.append((blob, StoredBlock(bool(is_compressed), [data])))
+            if (size := size + len(data)) >= _VALUE_BYTES_PER_STEP:
+                break
+        return found
 
     def _is_wanted(self, key: bytes, value: bytes) -> bool:
         table = table_of(key)
@@ -128,7 +174,7 @@ class Staging:
             return True
         try:
             row = decode(key, value)
-        except _MALFORMED:
+        except MALFORMED:
             self.malformed_rows += 1
             return False
         return table != Table.K2V_ITEM or not row.deleted
@@ -162,7 +208,7 @@ class Staging:
             for count, (key, value, _) in enumerate(self._rows("named", with_table(table, prefix))):
                 try:
                     is_live = visit(key, value)
-                except _MALFORMED:
+                except MALFORMED:
                     is_live = False
                     self.malformed_rows += 1
                 if not is_live:
@@ -171,6 +217,12 @@ class Staging:
                     walk.save()
                     yield
         walk.save()
+        # In key order, because the content of a million objects does not fit in the page cache.
+        self._db.execute(
+            "INSERT INTO content (key, users) SELECT key, sum(change) FROM used GROUP BY key"
+            " ORDER BY key ON CONFLICT (key) DO UPDATE SET users = users + excluded.users"
+        )
+        self._db.execute("DELETE FROM used")
         self.objects += change * walk.objects
         self.object_bytes += change * walk.object_bytes
 
@@ -223,13 +275,16 @@ class Staging:
 
     # --- the result
 
-    def kept_rows(self, table: int, start: bytes) -> list[Row]:
-        """Return the next rows of the generation in a table, or none after the last."""
+    def rows_from(self, table: int, start: bytes, all_rows: bool = False) -> list[Row]:
+        """Return the next rows of the generation in a table, or none after the last.
+
+        `all_rows` includes the content that no version uses, or that is not resolved yet.
+        """
         statement = (
             f"SELECT key, value, size FROM {_place_of(table)}"
-            f" WHERE key >= ? AND key < ? AND users > 0 ORDER BY key LIMIT {_ROWS_PER_STEP}"
+            f" WHERE key >= ? AND key < ? AND users >= ? ORDER BY key LIMIT {_ROWS_PER_STEP}"
         )
-        rows = self._db.execute(statement, (start, bytes((table + 1,))))
+        rows = self._db.execute(statement, (start, bytes((table + 1,)), not all_rows))
         return [(key, value if size is None else (value, size)) for key, value, size in rows]
 
     def kept_bytes(self) -> int:
@@ -242,7 +297,7 @@ def _current_with_data(versions: Iterable[tuple[bytes, bytes]]) -> bytes | None:
     """Return the key of the current one of an object's rows, unless the object is deleted."""
     newer = LiveVersionFilter()
     for key, value in versions:
-        with contextlib.suppress(*_MALFORMED):  # `resolve` has counted it.
+        with contextlib.suppress(*MALFORMED):  # `resolve` has counted it.
             version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
             if newer.admit(version):
                 return key if version.has_data else None
@@ -277,7 +332,7 @@ class _Walk:
 
     def save(self) -> None:
         db = self._db
-        db.executemany("UPDATE content SET users = users + ? WHERE key = ?", self._used)
+        db.executemany("INSERT INTO used VALUES (?, ?)", self._used)
         db.executemany("INSERT INTO uses VALUES (?, ?, ?, ?)", self._uses)
         db.executemany("INSERT OR IGNORE INTO broken VALUES (?, ?)", self._broken.items())
         self._used, self._uses, self._broken, self.incomplete = [], [], {}, {}
@@ -351,7 +406,7 @@ class _Walk:
                 continue  # It belongs to another completion of the upload.
             try:
                 entries = decode(value)
-            except _MALFORMED:
+            except MALFORMED:
                 continue
             self._use(key)
             yield key, entries

@@ -210,9 +210,12 @@ def examine(
     new_id: bytes,
     findings: Findings,
     cache_bytes: int = _CACHE_BYTES,
+    *,
+    trust_checksums: bool = False,
 ) -> ExaminedStore:
     """Check every file of a metadata directory.
 
+    With `trust_checksums`, the rows of an SSTable are decoded only if a checksum is wrong.
     `new_id` becomes the store id if the manifest is lost. Raises DataDirError if this is not a
     metadata directory or a newer version wrote it, and StorageFailed if it cannot be listed.
     """
@@ -223,14 +226,16 @@ def examine(
     access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))
     found = ExaminedStore(files, directory, suffix_bytes, LsmManifest(new_id), _access=access)
     try:
-        _examine(found, names, findings)
+        _examine(found, names, findings, trust_checksums)
     except OSError as error:
         found.close()
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
     return found
 
 
-def _examine(found: ExaminedStore, names: list[str], findings: Findings) -> None:
+def _examine(
+    found: ExaminedStore, names: list[str], findings: Findings, trust_checksums: bool
+) -> None:
     _load_manifest(found, names, findings)
     manifest, directory = found.manifest, found.directory
     found.sequence = manifest.sequence
@@ -251,7 +256,10 @@ def _examine(found: ExaminedStore, names: list[str], findings: Findings) -> None
             continue
         if state is ParityState.DAMAGED:
             _report_repairable(found, sstable, sstable.parity_path, findings)
-        _check_sstable(found, entry, findings, is_intact=state is not None)
+        footer = sstable.footer if trust_checksums and state is not None else None
+        known = entry.rows, entry.first, entry.last
+        if footer is None or (footer.rows, footer.first, footer.last) != known:
+            _check_sstable(found, entry, findings, is_intact=state is not None)
     _report_leftovers(found, names, findings)
 
 

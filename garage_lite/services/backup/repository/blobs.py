@@ -505,9 +505,18 @@ class BlobWriter:
         return any(blob in builder.blobs for builder in builders)
 
     async def store(self, kind: Kind, content: bytes, *, is_cached: bool = False) -> bytes:
-        """Add a blob unless the backup has a good copy, and return its name."""
+        """Add a blob unless the backup has a good copy, and return its name.
+
+        With `is_cached`, it goes into the cache too, and is not read again if it is there.
+        """
         blobs = self.blobs
         name, stored = await blobs.run(stored_form, content)
+        if (
+            is_cached
+            and await blobs.scratch.run(blobs.has, name)
+            and await blobs.cached_metadata(name)
+        ):
+            return name
         if not self.is_pending(name) and not await self._has_good_copy(name):
             await self.add(kind, name, stored)
         if is_cached:

@@ -38,6 +38,7 @@ from garage_lite.services.backup.repository.keys import (
 from garage_lite.services.backup.repository.retention import Candidate, Retention, kept
 
 FORMAT: Final = 2
+CHECKPOINT: Final = "checkpoint"
 ROOT_BYTES_MAX: Final = 8 * MIB
 _PADDING_BYTES: Final = 16 * KIB
 _LAST_MS: Final = 253_402_214_400_000
@@ -94,6 +95,11 @@ class Generation:
     @property
     def is_complete(self) -> bool:
         return not self.problems
+
+    @property
+    def is_checkpoint(self) -> bool:
+        """Whether it stands for a first backup that has not finished; see `create.py`."""
+        return bool(self.history.get(CHECKPOINT))
 
     @property
     def size(self) -> int:

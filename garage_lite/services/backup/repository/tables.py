@@ -20,6 +20,7 @@ from collections.abc import (
     AsyncIterator,
     Awaitable,
     Callable,
+    Container,
     Iterable,
     Mapping,
     Sequence,
@@ -214,8 +215,8 @@ def _changes(base: dict[bytes, Any], rows: list[Row], name: bytes) -> list[Any] 
     """Return what turns the base into the rows, or None if a new base is better."""
     share, now = 1 / 8 + name[0] / 1024, dict(rows)
     changes: list[Any] = [row for row in rows if base.get(row[0]) != row[1]]
-    changes += [(key, None) for key in base if key not in now]
-    is_small = _size(changes) <= share * _size(base.items())
+    changes += [(key, None) for key in base.keys() - now.keys()]
+    is_small = not changes or _size(changes) <= share * _size(base.items())
     return sorted(changes, key=itemgetter(0)) if is_small else None
 
 
@@ -282,17 +283,20 @@ class _TableWriter:
 
 
 async def write_table(
-    writer: BlobWriter, batches: AsyncIterator[Sequence[Row]], previous: Sequence[Chunk]
+    writer: BlobWriter,
+    batches: AsyncIterator[Sequence[Row]],
+    previous: Sequence[Chunk],
+    same: Container[int] = (),
 ) -> list[Chunk]:
     """Store a table, whose rows must come in key order.
 
     `previous` is the table in an earlier generation. A base that is lost or known to be damaged is
-    replaced.
+    replaced. The chunks at the positions in `same` are kept, and `batches` leaves out their rows.
     """
     table, blobs = _TableWriter(writer, batches), writer.blobs
 
     async def read_base(at: int) -> tuple[int, dict[bytes, Any]]:
-        if not await blobs.scratch.run(blobs.has, previous[at].base):
+        if at in same or not await blobs.scratch.run(blobs.has, previous[at].base):
             return at, {}
         try:
             return at, await _read_rows(blobs, previous[at].base)
@@ -302,7 +306,11 @@ async def write_table(
     async with read_ahead(read_base, range(len(previous))) as bases:
         async for at, base in bases:
             end = previous[at + 1].first if at + 1 < len(previous) else None
-            await table.update(previous[at], base, end)
+            if at in same:
+                await table.end_base()
+                table.chunks.append(previous[at])
+            else:
+                await table.update(previous[at], base, end)
     await table.write_anew(await table.take(None), None)
     await table.end_base()
     return table.chunks
