@@ -35,6 +35,8 @@ AWAY_SECONDS_MAX: Final = 35 * 86_400
 """How long a rotated disk may go without a backup. It allows for a swap once a month."""
 LEFT_OUT_MAX: Final = 64
 """How many buckets a destination can leave out. Each generation lists them in the root file."""
+INCOMPLETE: Final = "The backup is incomplete."
+"""Begins the message of a run that has saved all that the node could read."""
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -97,6 +99,8 @@ class CheckPass(NamedTuple):
     """Whether it has found no new damage."""
     ended_ms: int | None = None
     """The end of the last whole pass."""
+    step: int = 0
+    """Grows with each change, and so tells the later of two saved states without a clock."""
 
     @classmethod
     def unpack(cls, fields: Sequence[Any]) -> CheckPass:
@@ -234,13 +238,21 @@ class BackupSchedule(NamedTuple):
         allowed_s = self.interval_s + max(self.interval_s // 2, GRACE_SECONDS_MIN)
         return now_ms > (self.since_ms if self.good_ms is None else self.good_ms) + 1000 * allowed_s
 
+    @property
+    def is_checked(self) -> bool:
+        """Whether it gets the daily check. A node whose backups stay incomplete needs it too."""
+        if self.failure is not None:
+            return self.failure.message.startswith(INCOMPLETE)
+        return self.good_ms is not None
+
     def is_sample_due(self, now_ms: int) -> bool:
-        """A server is first sampled at once, to show that it returns what it has accepted."""
-        if self.good_ms is None or self.failure is not None:
+        """A server is first checked at once, to show that it returns what it has accepted."""
+        if not self.is_checked:
             return False
-        if self.verification is None and not self.is_folder:
+        if self.verification is None and self.check is None and not self.is_folder:
             return True
-        at_ms, error, _ = self.verification or (self.since_ms, None, True)
+        ended_ms = self.check and self.check.ended_ms
+        at_ms, error, _ = self.verification or (ended_ms or self.since_ms, None, True)
         rule = Schedule(SAMPLE_SECONDS if error is None else SAMPLE_SECONDS // 4)
         return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 

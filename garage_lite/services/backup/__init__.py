@@ -27,7 +27,12 @@ metadata, so a backup does not depend on how the block store arranges its files.
     changes        finds what has changed since the previous generation
     copying        copies the rows and blocks of a source
     create         adds a generation to a backup
-    verify         checks a backup, in full or by a sample
+    verify         checks a backup, in full or its next part
+    walk           reads its files in turn, and keeps the position
+    verdicts       remembers what each generation lacks
+    suspects       reads the files that are said to be damaged
+    damage_note    the file by which a verification names them
+    repair         prepares a run to replace them
     destination    decides where a restore puts the node and its settings
     restore        checks a backup and an empty node, and restores the one into the other
     filling        writes a generation into the stores of that node

@@ -33,6 +33,7 @@ from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, claim_repository
+from garage_lite.services.backup.repair import Repair, VerifyLater
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
@@ -80,11 +81,12 @@ async def create(
     retention: Retention | None = None,
     may_create: bool = True,
     left_out: Collection[BucketId] = (),
+    verify_later: VerifyLater | None = None,
 ) -> Created:
     """Add a generation to the backup at `location`, and return once it is durable.
 
-    `check_all` reads all that the backup already has and replaces what is damaged, as a run does
-    after a verification has found damage. `retention` replaces the backup's policy. The buckets
+    `check_all` reads all that the backup already has and replaces what is damaged. See `Repair`
+    for `verify_later`. `retention` replaces the backup's policy. The buckets
     in `left_out` are saved without their contents. See
     `claim_repository` for `force` and `may_create`. The result may be incomplete; see
     `Generation.problems`. Raises GarageLiteError, and every generation that the policy keeps is
@@ -100,7 +102,8 @@ async def create(
         await source.begin(address, repository.mount or None)
         try:
             await convert(repository, writer)
-            await _check(repository, report, check_all)
+            repair = Repair(repository, report, verify_later)
+            await repair.find_damage(check_all=check_all)
             run = _Run(source, repository, writer, report, left_out, retention)
             generation = await run.add_generation()
         except DestinationFull:
@@ -109,7 +112,7 @@ async def create(
             raise
         copied_bytes, summary, seen = writer.written_bytes, generation.summary, repository.seen
         await source.committed(address, seen)
-        await repository.set_damage_found(False)
+        await repair.committed()
         report(Progress("cleanup", size=copied_bytes))
         await _prune(repository, writer)
         if repository.seen != seen:
@@ -133,18 +136,6 @@ async def _compare(source: BackupSource, address: str, root: Root) -> None:
                 f"{address} holds a newer backup than the state that this node was restored to. It"
                 f" is incomplete, and was left unchanged. {ADVICE}."
             )
-
-
-async def _check(repository: Repository, report: Report, check_all: bool) -> None:
-    """Forget the damaged blobs, so that they are copied again."""
-    done = size = 0
-
-    def advance(blobs: int, length: int) -> None:
-        nonlocal done, size
-        done, size = done + blobs, size + length
-        report(Progress("verify", done, 0, size))
-
-    await repository.blobs.check(advance, everything=check_all or await repository.damage_found())
 
 
 @dataclass(slots=True)

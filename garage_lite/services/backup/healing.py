@@ -1,7 +1,8 @@
 """Replaces the missing and corrupt blocks of a single node with the copies in its backups.
 
-A block is named by its hash, so any copy in any destination is as good as the lost one. Opening a
-backup reads its whole index, which is why attempts are spaced out.
+A block is named by its hash, so any copy in any destination is as good as the lost one. The cache
+says where it is. If a block is not found there, the destination is listed, which is why attempts
+are spaced out.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.presence import is_missing
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.node import Node
+from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
@@ -89,13 +91,8 @@ class Healer:
         try:
             if blocks := await self._missing():
                 await self._store.files.check_room(0)
-                async with (
-                    self._claim(location.address),
-                    open_repository(self._host, location) as repository,
-                ):
-                    # Only so many are listed at a time.
-                    while await self._copy(repository, blocks):
-                        blocks = await self._missing()
+                async with self._claim(location.address):
+                    await with_sound_cache(lambda: self._copy_all(location, blocks))
         except GarageLiteError as error:
             log.warning("Lost blocks can't be taken from %s: %s", location.address, error.message)
             is_searched = False
@@ -104,6 +101,12 @@ class Healer:
             log.warning("Recovered %s from the backup in %s.", count, location.address)
             self._node.workers.losses.tracker.note_recovery(FROM_BACKUP + location.address)
         return is_searched
+
+    async def _copy_all(self, location: Location, blocks: list[BlockHash]) -> None:
+        async with open_repository(self._host, location, trust_cache=True) as repository:
+            # Only so many are listed at a time.
+            while await self._copy(repository, blocks) and (blocks := await self._missing()):
+                pass
 
     async def _missing(self) -> list[BlockHash]:
         known = {*self._queue.not_found, *(one for one, _ in await failed_entries(self._store))}

@@ -12,12 +12,20 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.backups import BackupRecord, Progress, Verification
+from garage_lite.core.health.backups import (
+    INCOMPLETE,
+    BackupRecord,
+    CheckPass,
+    Progress,
+    Verification,
+)
 from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
 from garage_lite.services.backup.repository.backend import BackupFailed
 
 if TYPE_CHECKING:
+    from garage_lite.services.backup.repair import VerifyLater
     from garage_lite.services.backup.repository.root import Root
+    from garage_lite.services.backup.scheduled import Finding
     from garage_lite.services.backup.source import BackupSource
 
 log = logging.getLogger(__name__)
@@ -26,19 +34,21 @@ Report = Callable[[Progress], None]
 OpenSource = Callable[[], AbstractAsyncContextManager["BackupSource"]]
 
 
-async def back_up(known: Destinations, address: str, source: OpenSource, report: Report) -> None:
+async def back_up(
+    known: Destinations, address: str, source: OpenSource, report: Report, verify_later: VerifyLater
+) -> None:
     """Raises GarageLiteError, also if the new generation is incomplete."""
     destination = await known.open(await known.location(address))
     if (schedule := known.scheduled(address)).is_retention_pending:
         # First, because this frees space on a destination that is full.
         root = await destination.set_retention(schedule.retention)
         await known.note(partial(with_root, address, root))
-    root, copied_bytes = await destination.back_up(source(), report)
+    root, copied_bytes = await destination.back_up(source(), report, verify_later)
     await known.note(partial(with_root, address, root))
     if found := root.generations[0].problems:
         # The message is shortened, so the advice goes before the names of the objects.
         problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
-        raise BackupFailed(f"The backup is incomplete. {problems}")
+        raise BackupFailed(f"{INCOMPLETE} {problems}")
     if (last := schedule.verification) and last.error is not None and not last.is_sample:
         await known.note_fields(address, verification=None)  # it describes an earlier state
     log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
@@ -47,8 +57,26 @@ async def back_up(known: Destinations, address: str, source: OpenSource, report:
 async def verify(known: Destinations, address: str, report: Report, *, sample: bool) -> None:
     """Verify a backup, or make its daily check. Raises GarageLiteError if it finds a fault."""
     destination = await known.open(await known.location(address))
+    from garage_lite.services.backup.caches import with_sound_cache
+
     last = known.scheduled(address).verification
-    if (found := await destination.verify(report, sample=sample)) is None:
+
+    async def save(state: CheckPass) -> None:
+        if not sample:
+            ended = {"check": state} if state.position is None else {}
+            await known.note_fields(address, full_check=state, **ended)
+        elif known.scheduled(address).is_verification_requested:
+            await known.note_fields(address, check=state)
+        else:  # What a failed verification has read no longer counts.
+            await known.note_fields(address, check=state, full_check=None)
+
+    async def attempt() -> Finding | None:
+        return await destination.verify(report, known.scheduled(address), save, sample)
+
+    found = await with_sound_cache(attempt)
+    if (full := known.scheduled(address).full_check) and full.position is None and not sample:
+        await known.note_fields(address, full_check=None)
+    if found is None:
         return
     # A failure is alerted, and a run follows soon. Lasting damage is alerted only once.
     is_news = sample and (last is None or last.error != found.message[:MESSAGE_CHARS_MAX])

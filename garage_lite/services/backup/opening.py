@@ -16,6 +16,7 @@ from garage_lite.services.backup import format1, roots
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import paced
+from garage_lite.services.backup.damage_note import remove_note, write_note
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
 from garage_lite.services.backup.repository.backend import (
@@ -218,13 +219,8 @@ class Repository:
         return await self._destination.damage_found()
 
     async def set_damage_found(self, found: bool) -> None:
-        if found == await self.damage_found():
-            return
-        if found:
-            # A full disk has room only for an empty file, but S3 servers disagree on its ranges.
-            await self.backend.write(DAMAGE_FOUND, [] if self.folder else [b"\n"])
-        else:
-            await self.backend.remove(DAMAGE_FOUND)
+        """Write or remove the note that names the damaged files; see `damage_note.py`."""
+        await (write_note(self.blobs) if found else remove_note(self.blobs))
 
     async def read_block(self, block: bytes) -> StoredBlock | None:
         """Return a verified block, or None if the backup has no good copy."""

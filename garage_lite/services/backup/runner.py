@@ -12,7 +12,13 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.backups import BackupRecord, BackupSchedule, FailedRun, Progress
+from garage_lite.core.health.backups import (
+    SAMPLE_SECONDS,
+    BackupRecord,
+    BackupSchedule,
+    FailedRun,
+    Progress,
+)
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup import jobs
@@ -51,6 +57,7 @@ class Runner:
         self._is_present = False
         """Whether the folder was there when last seen. A disk may return while the node is off."""
         self._good_ms = schedule.good_ms
+        self._checked_s = self._now_s()
         self._rest_until_s = 0.0
 
     def _now_s(self) -> float:
@@ -97,7 +104,7 @@ class Runner:
         wanted = self._requested | {kind for kind, each in self._claims.items() if each.stops}
         if self._is_run_due(schedule, now_ms):
             wanted.add(Kind.RUN)
-        if now_ms is not None and schedule.is_sample_due(now_ms):
+        if self._is_check_due(schedule, now_ms):
             wanted.add(Kind.CHECK)
         if self.active is not None:
             wanted.add(self.active.kind)
@@ -113,6 +120,16 @@ class Runner:
             if each is not self.active and (each.kind in self._requested or not is_resting)
         ]
 
+    def _is_check_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:
+        if now_ms is None:
+            return schedule.is_checked and self._now_s() - self._checked_s >= SAMPLE_SECONDS
+        return schedule.is_sample_due(now_ms)
+
+    async def _verify(self) -> None:
+        """Request a verification, which a run needs after damage in unknown files."""
+        self._requested.add(Kind.VERIFICATION)
+        await self._known.note(self.with_requests)
+
     def _is_run_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:
         is_new_policy = schedule.is_retention_pending and schedule.failure is None
         return is_new_policy or (now_ms is not None and schedule.is_due(now_ms))
@@ -125,7 +142,7 @@ class Runner:
         work: Callable[[], Coroutine[Any, Any, None]]
         if claim.kind is Kind.RUN:
             name, phase = "Backup", "snapshot" if address.startswith("/") else "connect"
-            work = partial(jobs.back_up, known, address, self._source, self._report)
+            work = partial(jobs.back_up, known, address, self._source, self._report, self._verify)
         else:
             name, phase, sample = "Backup verification", "verify", claim.kind is Kind.CHECK
             work = partial(jobs.verify, known, address, self._report, sample=sample)
@@ -157,7 +174,7 @@ class Runner:
             if claim.kind is Kind.RUN:
                 await self._end_run(error)
             else:
-                sample = claim.kind is Kind.CHECK
+                sample, self._checked_s = claim.kind is Kind.CHECK, self._now_s()
                 await jobs.end_verification(self._known, self.address, error, sample=sample)
             self._requested.discard(claim.kind)
             await self._known.note(self.with_requests)

@@ -6,8 +6,11 @@ Everything here raises GarageLiteError.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.disk.monitor import Disk
@@ -16,21 +19,23 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
     BackupSchedule,
+    CheckPass,
     PassphraseRequired,
     Progress,
     ScheduleOptions,
+    check_share,
 )
 from garage_lite.core.health.disks import DiskEvent
-from garage_lite.core.limits import MIB
 from garage_lite.node import Node
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.listing import generations_json
-from garage_lite.services.backup.location import Location, Seen, is_remote, normal_address
+from garage_lite.services.backup.location import Location, Seen, Waiting, is_remote, normal_address
 from garage_lite.services.backup.mounts import remember_mount, remember_root
 from garage_lite.services.backup.opening import Description, NoBackup, claim_repository, describe
+from garage_lite.services.backup.repair import VerifyLater
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
@@ -41,9 +46,12 @@ from garage_lite.services.backup.repository.root import Root
 from garage_lite.services.backup.running import metadata_disk, node_claimant
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
+from garage_lite.services.backup.walk import Resumable
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 
-SAMPLE_BYTES: Final = 16 * MIB
+log = logging.getLogger(__name__)
+
+Save = Callable[[CheckPass], Awaitable[None]]
 _TEXT_CHARS_MAX: Final = 1024
 
 
@@ -54,7 +62,7 @@ class Finding(NamedTuple):
     is_damage: bool
     """Whether the destination has lost or altered something that the next run can repair."""
     is_history_damaged: bool = False
-    """Whether older generations have lost data, which no run can repair."""
+    """Whether older generations were just found to have lost data, which no run can repair."""
 
 
 def check_request(address: str, interval_s: int | None, options: ScheduleOptions) -> str:
@@ -203,34 +211,64 @@ class Destination:
         return root
 
     async def back_up(
-        self, source: AbstractAsyncContextManager[BackupSource], report: Callable[[Progress], None]
+        self,
+        source: AbstractAsyncContextManager[BackupSource],
+        report: Callable[[Progress], None],
+        verify_later: VerifyLater | None = None,
     ) -> tuple[Root, int]:
         """Return the new root and the bytes copied."""
         async with source as opened:
             with self._explaining_absence():
-                created = await create(self._host, opened, self._location, report, may_create=False)
+                created = await create(
+                    self._host,
+                    opened,
+                    self._location,
+                    report,
+                    may_create=False,
+                    verify_later=verify_later,
+                )
         if self._location.on is not None:
             await self._location.on.disk.examine()  # while it is awake
         return created.root, created.copied_bytes
 
-    async def verify(self, report: Callable[[Progress], None], *, sample: bool) -> Finding | None:
-        size = SAMPLE_BYTES if sample else None
+    async def verify(
+        self, report: Callable[[Progress], None], schedule: BackupSchedule, save: Save, sample: bool
+    ) -> Finding | None:
+        """Make the daily check, or continue the verification. `save` records its position."""
+        passes = list[CheckPass]()
+
+        async def saving(state: CheckPass) -> None:
+            if state.position == b"":
+                self._note(DiskEvent.SCRUB_STARTED)
+            passes[:] = [state]
+            await save(state)
+
+        last_ms = None if schedule.verification is None else schedule.verification.at_ms
+        now_ms = self._host.clock.now_ms()
+        share = partial(check_share, schedule.address, last_ms=last_ms, now_ms=now_ms)
+        resumable = Resumable(schedule.check, saving, share)
         if not sample:
-            self._note(DiskEvent.SCRUB_STARTED)
+            resumable = Resumable(schedule.full_check, saving)
+        waiting = Waiting(self._log_outage, from_start=not sample and bool(schedule.full_check))
+        location = replace(self._location, waiting=waiting)
         try:
-            found = await verify(self._host, self._location, report, sample_bytes=size)
+            found = await verify(self._host, location, report, resumable)
         except (BackupDamaged, NoBackup, WrongPassphrase) as error:
             is_unplugged = isinstance(error, NoBackup) and self._location.is_folder
             return Finding(error.message, is_damage=not is_unplugged)
-        if not sample:
-            self._note(DiskEvent.SCRUB_FINISHED)
         if count := found.damage.count:
             then = "The next backup repairs it." if found.is_noted else "Check its disk."
             message = f"The backup is damaged (files or blocks affected: {count}). {then}"
             return Finding(message, True)
-        if found.problems:
+        if passes[0].position is None and passes[0].is_clean:
+            self._note(DiskEvent.SCRUB_FINISHED)
+        if found.problems and not sample:
             return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
-        return Finding(" ".join(found.advice), False, True) if found.advice else None
+        return Finding(" ".join(found.advice), False, found.is_advice_new) if found.advice else None
+
+    def _log_outage(self, cause: str) -> None:
+        if cause:
+            log.warning("The verification of %s waits: %s", self._location.address, cause)
 
     async def generations(self) -> dict[str, Any]:
         return generations_json(await describe(self._host, self._location))

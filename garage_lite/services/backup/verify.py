@@ -1,63 +1,42 @@
-"""Checks a backup against its hashes, in full or by a random sample. It needs no node.
+"""Checks a backup against its hashes, in full or the next part of it. It needs no node.
 
-Damage that a run can repair is noted in the destination, and the next run then reads everything.
-A run can only copy again what the node still has, so what older generations alone lack is reported
-apart, with advice, and is not noted.
+`walk.py` reads the files, and this module says what their damage means for the generations. Damage
+that a run can repair is noted in the destination. A run can only copy again what the node still
+has, so what older generations alone lack is reported apart, with advice, and is not noted.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass, field
-from typing import Final
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup import format1
+from garage_lite.services.backup.damage_note import write_note
 from garage_lite.services.backup.generations import mark, shown_time
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
-from garage_lite.services.backup.repository.blobs import Blobs, Range, ranges_of, read_ahead
+from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.index import id_of
 from garage_lite.services.backup.repository.root import Generation, Root
-from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.repository.tables import read_tables
+from garage_lite.services.backup.verdicts import (
+    ABSENT_MAX,
+    NAMED_MAX,
+    Verdicts,
+    key_of,
+    load_verdicts,
+    save_verdicts,
+)
+from garage_lite.services.backup.verdicts import Damage as Damage
+from garage_lite.services.backup.walk import Meter, Resumable, Walk
 
-NAMED_MAX: Final = 100
-_DRAWS_MAX: Final = 4096
 Report = Callable[[Progress], None]
-
-
-@dataclass(slots=True)
-class Damage:
-    """What is damaged or missing in a backup."""
-
-    blocks: int = 0
-    metadata: int = 0
-    """Damaged metadata. With any, the generation can't be restored."""
-    indexes: int = 0
-    """The copies of the root, and the index files. Nothing is lost with them."""
-    packs: int = 0
-    """The damaged packs, up to NAMED_MAX."""
-    named: list[str] = field(default_factory=list)
-    """Descriptions of the first NAMED_MAX."""
-
-    @property
-    def count(self) -> int:
-        return max(self.blocks + self.metadata, self.packs) + self.indexes
-
-    def name(self, text: str) -> None:
-        if len(self.named) < NAMED_MAX and text not in self.named:
-            self.named.append(text)
-
-    def add(self, other: Damage) -> None:
-        self.blocks += other.blocks
-        self.metadata += other.metadata
-        for text in other.named:
-            self.name(text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,58 +53,48 @@ class Verified:
     problems: list[str]
     """What the newest generation lacks, although its files may be intact."""
     is_encrypted: bool
-    read_bytes: int
-
-
-class _Meter:
-    def __init__(self, report: Report, total: int) -> None:
-        self._report, self._total = report, total
-        self._done = self.size = 0
-        self.advance(0, 0)
-
-    def advance(self, blobs: int, size: int) -> None:
-        self._done += blobs
-        self.size += size
-        self._report(Progress("verify", self._done, max(self._total, self._done), self.size))
+    is_advice_new: bool
+    """False if the cache already knew the damage of each older generation."""
 
 
 async def verify(
-    host: Host, location: Location, report: Report, *, sample_bytes: int | None = None
+    host: Host, location: Location, report: Report, resumable: Resumable | None = None
 ) -> Verified:
     """Check every generation. Raises BackupFailed if there is no backup that can be checked.
 
-    With `sample_bytes`, only about so many bytes of data are read, chosen at random. Files that
-    are missing or have a wrong size are found all the same.
+    The daily check reads only its share of the files, but finds all that are missing.
     """
+    is_daily = resumable is not None and resumable.share is not None
     async with open_repository(host, location) as repository:
-        root = repository.root
-        ((total,),) = await repository.blobs.scratch.query("SELECT count(*) FROM blobs")
-        unconverted = 0 if total else root.generations[0].summary.blocks
-        meter = _Meter(report, total + unconverted if sample_bytes is None else 0)
-        damage = await _check_files(repository, meter, sample_bytes)
-        newest, *older = await _check_generations(repository, meter)
-        older_damage = Damage()
-        for text, is_lacking in await _damaged_packs(repository):
-            affected = older_damage if is_lacking and not newest.count else damage
-            affected.packs += 1
-            affected.name(text)
+        root, blobs, meter = repository.root, repository.blobs, Meter(report)
+        walk = Walk(repository, meter, resumable)
+        await walk.read()
+        losses = await blobs.scratch.run(blobs.index.losses)
+        verdicts = await load_verdicts(blobs, losses) if is_daily else Verdicts(losses)
+        unknown = [each for each in root.generations if key_of(each) not in verdicts.generations]
+        found = await _check_generations(repository, unknown, meter)
+        verdicts.generations.update(zip(map(key_of, unknown), found, strict=True))
+        newest, *older = (verdicts.generations[key_of(each)] for each in root.generations)
+        damage, older_damage = await _file_damage(repository, verdicts, newest)
         damage.add(newest)
         for each in older:
             older_damage.add(each)
-        if (damage.count or older_damage.count) and await _has_changed(repository):
+        if (damage.count or (older_damage.count and unknown)) and await _has_changed(repository):
             raise BackupFailed(
                 f"A backup wrote to {location.address} during the verification. Verify it again."
             )
-        is_noted = bool(damage.count) and await _note_damage(repository)
+        has_read_all = not (is_daily or walk.is_resumed)
+        is_noted = bool(damage.count) and await _note_damage(blobs, has_read_all)
+        await save_verdicts(blobs, root, Verdicts(losses) if damage.count else verdicts)
         generation = root.generations[0]
         problems = generation.problems
         if generation.format1 and not (problems or generation.history or damage.metadata):
             problems = await _unsound_objects(repository, generation)
         advice = _advice(root, older, is_repair_due=bool(newest.count))
         is_encrypted = repository.keys.is_encrypting
-    return Verified(
-        root, damage, older_damage, advice, is_noted, problems, is_encrypted, meter.size
-    )
+        await walk.finish()
+    is_new = any(each.count for each in found)
+    return Verified(root, damage, older_damage, advice, is_noted, problems, is_encrypted, is_new)
 
 
 async def _has_changed(repository: Repository) -> bool:
@@ -143,14 +112,17 @@ async def _has_changed(repository: Repository) -> bool:
     return listed != loaded or await repository.has_changed()
 
 
+def _consequence(damage: Damage) -> str:
+    if damage.is_manifest_lost:
+        return "can't be restored, because its metadata is damaged."
+    if damage.metadata:
+        return "lacks a part of its metadata. --partial names the gap and restores the rest."
+    return f"lacks data (blocks affected: {damage.blocks}). --partial restores the rest."
+
+
 def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
     lines = [
-        f"The generation from {shown_time(generation)} "
-        + (
-            "can't be restored, because its metadata is damaged."
-            if damage.metadata
-            else f"lacks data (blocks affected: {damage.blocks}). --partial restores the rest."
-        )
+        f"The generation from {shown_time(generation)} {_consequence(damage)}"
         for generation, damage in zip(root.generations[1:], older, strict=True)
         if damage.count
     ]
@@ -173,93 +145,66 @@ def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str
     return lines
 
 
-async def _note_damage(repository: Repository) -> bool:
+async def _note_damage(blobs: Blobs, has_read_all: bool) -> bool:
     try:
-        await repository.set_damage_found(True)
+        await write_note(blobs, has_read_all=has_read_all)
     except BackupFailed:  # the destination is read-only or full
         return False
     return True
 
 
-async def _check_files(repository: Repository, meter: _Meter, sample_bytes: int | None) -> Damage:
-    """Read the packs. Their damaged blobs then count as absent."""
-    blobs, damage = repository.blobs, Damage()
+async def _file_damage(
+    repository: Repository, verdicts: Verdicts, newest: Damage
+) -> tuple[Damage, Damage]:
+    """Return the damaged files that a run replaces, and those that older generations keep."""
+    damage, older_damage = Damage(), Damage()
     for name in repository.damaged_roots:
         damage.indexes += 1
         damage.name(f"{name} is damaged or missing")
-    if blobs.is_index_damaged:
+    if repository.blobs.is_index_damaged:
         damage.indexes += 1
         damage.name(f"a file in {pack.INDEXES}/ is damaged or altered")
-    ((size,),) = await blobs.scratch.query("SELECT total(length) FROM blobs")
-    if sample_bytes is None or size <= sample_bytes:
-        await blobs.check(meter.advance, everything=True)
-    else:
-        await _check_sample(repository, meter, sample_bytes)
-        await blobs.check(meter.advance, everything=False)
-    return damage
+    suspects = await repository.blobs.scratch.query(
+        "SELECT kind, name FROM packs WHERE is_suspect AND kind < 2 LIMIT ?", NAMED_MAX
+    )
+    if any(name not in verdicts.kept_packs for _, name in suspects):
+        verdicts.kept_packs = await _kept_packs(repository, [name for _, name in suspects])
+    for kind, name in suspects:
+        affected = older_damage if name in verdicts.kept_packs and not newest.count else damage
+        affected.packs += 1
+        affected.name(f"{pack.path_of(kind, name)} is damaged or altered")
+    return damage, older_damage
 
 
-async def _damaged_packs(repository: Repository) -> list[tuple[str, bool]]:
-    """Describe the first damaged packs, and say whether a generation lacks a blob of each.
+async def _kept_packs(repository: Repository, damaged: Sequence[bytes]) -> list[bytes]:
+    """Return those of the packs of which a generation lacks a blob.
 
     Pruning replaces the others. It keeps such a pack, because a later read may succeed.
     """
-    scratch = repository.blobs.scratch
-    suspects = await scratch.query(
-        "SELECT id FROM packs WHERE is_suspect AND kind < 2 LIMIT ?", NAMED_MAX
-    )
-    if suspects:
-        await mark(repository, repository.root.generations)
-
-    def describe(number: int) -> tuple[str, bool]:
-        name, contents = repository.blobs.index.contents(number)
-        kind = contents[0]
-        is_lacking = any(
-            scratch.db.execute("SELECT 1 FROM needed WHERE blob = ?", [each.blob]).fetchone()
-            for each in pack.entries(contents)
-            if not repository.blobs.has(each.blob)
-        )
-        return f"{pack.path_of(kind, name)} is damaged or altered", is_lacking
-
-    return [await scratch.run(describe, number) for (number,) in suspects]
-
-
-async def _check_sample(repository: Repository, meter: _Meter, sample_bytes: int) -> None:
     blobs = repository.blobs
+    await mark(repository, repository.root.generations)
 
-    def below(count: int) -> int:
-        return int.from_bytes(repository.host.entropy.token(8)) % count
+    def is_lacking(name: bytes) -> bool:
+        return any(
+            blobs.scratch.db.execute("SELECT 1 FROM needed WHERE blob = ?", [each.blob]).fetchone()
+            for each in pack.entries(blobs.index.contents(id_of(name))[1])
+            if not blobs.has(each.blob)
+        )
 
-    async def ranges() -> AsyncIterator[Range]:
-        readable = "FROM packs JOIN contents USING (id)"
-        ((count,),) = await blobs.scratch.query(f"SELECT count(*) {readable}")
-        drawn, size = set[tuple[bytes, int]](), 0
-        for _ in range(_DRAWS_MAX):
-            statement = f"SELECT name, kind, data {readable} LIMIT 1 OFFSET ?"
-            ((name, kind, contents),) = await blobs.scratch.query(statement, below(count))
-            found = ranges_of(name, kind, pack.entries(contents))
-            if found and (name, at := below(len(found))) not in drawn:
-                drawn.add((name, at))
-                yield found[at]
-                size += sum(entry.length for entry in found[at].entries)
-                if size >= sample_bytes:
-                    return
-
-    async def read(wanted: Range) -> None:
-        if bad := [each.name for each in await blobs.read_range(wanted) if each.stored is None]:
-            await blobs.forget(wanted.pack, bad)
-        meter.advance(len(wanted.entries), sum(entry.length for entry in wanted.entries))
-
-    async with read_ahead(read, ranges()) as results:
-        async for _ in results:
-            pass
+    return [name for name in damaged if await blobs.scratch.run(is_lacking, name)]
 
 
-async def _check_generations(repository: Repository, meter: _Meter) -> list[Damage]:
+async def _check_generations(
+    repository: Repository, generations: Sequence[Generation], meter: Meter
+) -> list[Damage]:
     """Return what each generation lacks. Usually one pass shows that none lacks anything."""
-    generations = repository.root.generations
-    whole = [each for each in generations if each.format1 is None and not each.lost_blocks]
-    if await mark(repository, whole) or [True async for _ in repository.blobs.absent()]:
+    whole = [
+        each
+        for each in generations
+        if each.format1 is None and not (each.lost_blocks or each.is_checkpoint)
+    ]
+    blobs = repository.blobs
+    if whole and any((await mark(repository, whole), [True async for _ in blobs.absent()])):
         whole = []
     return [
         Damage() if each in whole else await _lacking(repository, each, meter, read_packs=False)
@@ -274,18 +219,21 @@ async def check_generation(
 
     Blocks that the node had lost do not count as damage. Raises BackupFailed.
     """
-    meter = _Meter(report, generation.summary.blocks)
+    meter = Meter(report)
+    meter.total = generation.summary.blocks
+    meter.advance(0, 0)
     return await _lacking(repository, generation, meter, read_packs=True)
 
 
 async def _lacking(
-    repository: Repository, generation: Generation, meter: _Meter, *, read_packs: bool
+    repository: Repository, generation: Generation, meter: Meter, *, read_packs: bool
 ) -> Damage:
     blobs, damage = repository.blobs, Damage()
     for cause in (await mark(repository, [generation])).get(0, ()):
         damage.metadata += 1
         damage.name(cause)
     metadata = await _metadata_blobs(blobs, generation)
+    damage.is_manifest_lost = bool(damage.metadata) and not metadata
     if read_packs:
         async with blobs.read_needed() as batches:
             async for batch in batches:
@@ -296,29 +244,35 @@ async def _lacking(
                     damage.name(await blobs.describe_damage(blob))
     if generation.format1 is not None:
         await _check_pieces(repository, generation, meter, damage)
+        damage.is_manifest_lost = bool(damage.metadata)
         return damage
     absent = 0
     async for rows in blobs.absent():
-        absent += sum(blob not in metadata for (blob,) in rows)
-        if not damage.metadata and any(blob in metadata for (blob,) in rows):
+        lost = [blob for (blob,) in rows if blob in metadata]
+        absent += len(rows) - len(lost)
+        damage.absent = [*lost, *damage.absent, *(blob for (blob,) in rows)][:ABSENT_MAX]
+        damage.is_manifest_lost |= any(blob.hex() in generation.manifest for blob in lost)
+        if lost and not damage.metadata:
             damage.metadata += 1
             damage.name(f"a file in {pack.PACKS}/ that held metadata is missing or damaged")
-    if absent > generation.lost_blocks:
+    if absent > generation.lost_blocks and not generation.is_checkpoint:
         damage.blocks += absent - generation.lost_blocks
         damage.name(f"a file in {pack.PACKS}/ that held blocks is missing or damaged")
     return damage
 
 
 async def _metadata_blobs(blobs: Blobs, generation: Generation) -> set[bytes]:
+    """The set is empty if the manifest can't be read. `mark` reports that."""
     if generation.format1 is None:
-        with contextlib.suppress(BackupDamaged):  # `mark` reports it
-            tables = (await read_manifest(blobs, generation.manifest)).tables.values()
-            return {blob for chunks in tables for each in chunks for blob in each[1:] if blob}
+        with contextlib.suppress(BackupDamaged, ValueError):
+            tables = (await read_tables(blobs, generation.manifest)).values()
+            chunks = {blob for chunks in tables for each in chunks for blob in each[1:] if blob}
+            return chunks | set(map(bytes.fromhex, generation.manifest))
     return set()
 
 
 async def _check_pieces(
-    repository: Repository, generation: Generation, meter: _Meter, damage: Damage
+    repository: Repository, generation: Generation, meter: Meter, damage: Damage
 ) -> None:
     """Read the files of format 1: the metadata, and the blocks that are in no pack."""
     for pieces in format1.parts_of(generation).metadata.values():

@@ -7,11 +7,13 @@ bucket, so that is done only when the set of lost blocks has changed.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from itertools import islice
 from typing import Final
 
 from garage_lite.core.block.refcount import Reference, references
-from garage_lite.core.ids import BlockHash, BucketId
+from garage_lite.core.errors import NoSuchKey
+from garage_lite.core.ids import BlockHash, BucketId, VersionId
 from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.store.objects.block_users import ObjectUser, users_of
 from garage_lite.core.workers.block.resync import LISTED_MAX
@@ -19,6 +21,7 @@ from garage_lite.node import Node
 from garage_lite.services.friends.protocol import PAGE_FILES, is_name
 
 _BLOCKS_PER_STEP: Final = 64
+_VERSIONS_MAX: Final = 4 * PAGE_FILES
 
 
 class DamagedFiles:
@@ -29,18 +32,24 @@ class DamagedFiles:
         self._searching = asyncio.Lock()
         self._searched: int | None = None
         """The hash of the bucket and the blocks of the last search."""
-        self._names: list[str] = []
+        self._found: list[tuple[str, VersionId]] = []
 
     async def names(self, bucket: BucketId) -> list[str]:
-        """Return up to PAGE_FILES names, newest file first. Raises NodeError.
-
-        A file may have been replaced or removed since it was damaged.
-        """
+        """Return up to PAGE_FILES names, newest file first. Raises GarageLiteError."""
         async with self._searching:
             blocks = await self._lost_blocks()
             if (search := hash((bucket, blocks))) != self._searched:
-                self._names, self._searched = await self._files_with(bucket, blocks), search
-            return self._names
+                self._found, self._searched = await self._files_with(bucket, blocks), search
+            names: list[str] = []
+            for name, version in self._found:
+                # The vault keeps a file for weeks after the guest has replaced it.
+                with contextlib.suppress(NoSuchKey):
+                    current = await self._node.objects.head(bucket, name.encode(), None)
+                    if current.id == version:
+                        names.append(name)
+                if len(names) == PAGE_FILES:
+                    break
+            return names
 
     async def _lost_blocks(self) -> frozenset[BlockHash]:
         """The marks outlast a restart. A block that a peer is about to supply is not lost."""
@@ -54,7 +63,9 @@ class DamagedFiles:
                 await asyncio.sleep(0)
         return frozenset(lost)
 
-    async def _files_with(self, bucket: BucketId, blocks: frozenset[BlockHash]) -> list[str]:
+    async def _files_with(
+        self, bucket: BucketId, blocks: frozenset[BlockHash]
+    ) -> list[tuple[str, VersionId]]:
         tables, wanted = self._node.storage.tables, dict[Reference, None]()
         for number, block in enumerate(blocks, 1):
             for each in references(tables.durable().with_prefix(block_refs_prefix(block))):
@@ -64,5 +75,5 @@ class DamagedFiles:
                 await asyncio.sleep(0)
         users = [user for _, user in await users_of(tables, wanted) if isinstance(user, ObjectUser)]
         users.sort(key=lambda user: -user.version.mtime_ms)
-        names = dict.fromkeys(user.key.decode(errors="replace") for user in users)
-        return list(islice(filter(is_name, names), PAGE_FILES))
+        files = dict.fromkeys((e.key.decode(errors="replace"), e.version.id) for e in users)
+        return [each for each in files if is_name(each[0])][:_VERSIONS_MAX]

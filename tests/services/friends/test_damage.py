@@ -36,6 +36,8 @@ async def test_a_guest_is_told_only_its_own_damaged_files_also_after_a_restart(
     assert await guest.backend().damaged_files() == [pack_name(1)]
     monkeypatch.setattr(damage, "users_of", None)  # The bucket is not scanned again.
     assert await guest.backend().damaged_files() == [pack_name(1)]
+    await guest.backend().remove(pack_name(1))
+    assert await guest.backend().damaged_files() == []
 
 
 async def test_an_older_host_reports_nothing(pair):

@@ -34,7 +34,7 @@ from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 
 T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
-"""A file that a verification leaves, so that the next run reads everything."""
+"""A file that a verification leaves, so that the next run repairs the backup."""
 _OWN_NAMES: Final = (ROOT, ROOT_COPY, DAMAGE_FOUND, PACKS, INDEXES, "metadata", "blocks")
 _SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
 _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")

@@ -43,7 +43,7 @@ from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
 from garage_lite.services.backup.repository.cache import GARBLED, Cache
-from garage_lite.services.backup.repository.index import Index
+from garage_lite.services.backup.repository.index import SUSPECT, Index
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Random
 from garage_lite.services.backup.repository.pack import Entry, Kind, PackBuilder
 
@@ -106,6 +106,19 @@ class _Tail(NamedTuple):
     kind: int
     contents: bytes
     size: int
+
+
+class Checked(NamedTuple):
+    """The result of reading a whole file."""
+
+    name: bytes
+    kind: int
+    size: int
+    is_intact: bool
+    is_news: bool
+    """Whether it has damage that no such read had found before."""
+    good: list[tuple[bytes, StoredBlock]]
+    """Its intact blobs, if they were asked for."""
 
 
 def stored_form(content: bytes) -> tuple[bytes, StoredBlock]:
@@ -396,42 +409,59 @@ class Blobs:
     # --- checking
 
     async def check(self, report: Callable[[int, int], None], *, everything: bool) -> list[str]:
-        """Read all packs, or only those with a wrong size, and forget each damaged blob.
+        """Call `check_pack` for all files, or only for the packs whose damage is not known exactly.
 
-        A run then copies those blobs again, and pruning replaces their packs. `report` receives
-        the numbers of blobs and bytes that were read. Return the first paths of damaged packs.
+        Return the first paths of damaged packs.
         """
-        damaged = dict[str, None]()
+        damaged = list[str]()
+        statement = "SELECT id FROM packs WHERE kind NOTNULL AND (? OR kind < 2 AND is_suspect = ?)"
+        async for rows in self.scratch.batches(statement, everything, SUSPECT):
+            for (number,) in rows:
+                name, kind, _, is_intact, *_ = await self.check_pack(number, report)
+                if not is_intact and kind != Kind.INDEX and len(damaged) < DAMAGED_NAMED_MAX:
+                    damaged.append(pack.path_of(kind, name))
+        return damaged
 
-        async def read(part: Range | _Tail) -> tuple[Range | _Tail, list[bytes] | None]:
-            """Return the damaged blobs, or None if all is well."""
+    async def check_pack(
+        self, number: int, report: Callable[[int, int], None], *, keep: bool = False
+    ) -> Checked:
+        """Read a pack or an index file from the destination, and record which blobs are damaged.
+
+        A run then copies those again, and pruning replaces the file. A copy that was forgotten and
+        now reads well can be used again. `report` receives the numbers of blobs and bytes read.
+        """
+        statement = "SELECT kind, size, is_suspect FROM packs WHERE id = ?"
+        ((kind, size, was_suspect),) = await self.scratch.query(statement, number)
+        name, contents = await self.scratch.run(self.index.contents, number)
+        bad, good, unreported = set[bytes](), [], size
+
+        async def read(part: Range | _Tail) -> list[Blob] | bool:
             if isinstance(part, _Tail):
-                return part, None if await self._is_tail_intact(part) else []
-            found = await self.read_range(part)
-            return part, [each.name for each in found if not each.stored] or None
+                return await self._is_tail_intact(part)
+            return await self.read_range(part)
 
-        async with read_ahead(read, self._parts_to_check(everything)) as results:
-            async for part, bad in results:
-                if isinstance(part, Range):
-                    report(len(part.entries), sum(entry.length for entry in part.entries))
-                if bad is not None:
-                    await self.forget(part.pack, bad)
-                    if len(damaged) < DAMAGED_NAMED_MAX:
-                        damaged[pack.path_of(part.kind, part.pack)] = None
-        return list(damaged)
-
-    async def _parts_to_check(self, everything: bool) -> AsyncIterator[Range | _Tail]:
-        statement = (
-            "SELECT id, kind, size FROM packs"
-            " WHERE id > ? AND kind < 2 AND (is_suspect OR ?) ORDER BY id LIMIT 1"
-        )
-        last = -1
-        while rows := await self.scratch.query(statement, last, everything):
-            last, kind, size = rows[0]
-            name, contents = await self.scratch.run(self.index.contents, last)
-            for each in ranges_of(name, kind, pack.entries(contents)):
-                yield each
-            yield _Tail(name, kind, contents, size)
+        if kind == Kind.INDEX:
+            is_intact = (await self._read_index((name, size)))[2]
+        else:
+            ranges, is_intact = ranges_of(name, kind, pack.entries(contents)), True
+            tail = _Tail(name, kind, contents, size)
+            async with read_ahead(read, list[Range | _Tail]([*ranges, tail])) as results:
+                async for found in results:
+                    if isinstance(found, bool):
+                        is_intact = found and not bad
+                        continue
+                    bad.update(each.name for each in found if not each.stored)
+                    good += [(each.name, each.stored) for each in found if keep and each.stored]
+                    length = min(sum(each.length for each in ranges.pop(0).entries), unreported)
+                    unreported -= length
+                    report(len(found), length)
+        report(0, unreported)
+        is_news = False
+        if was_suspect or not is_intact:
+            is_news = await self.scratch.write(self.index.note_checked, number, is_intact, bad)
+            if kind == Kind.INDEX:
+                self.is_index_damaged = await self.scratch.run(self.index.has_damaged_file)
+        return Checked(name, kind, size, is_intact, is_news, good)
 
     async def _is_tail_intact(self, tail: _Tail) -> bool:
         """Without its own table of contents, a pack would be lost together with the index."""

@@ -16,7 +16,7 @@ Remove a pack only with `remove`, which does not count as a loss.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import Any, Final
 
 from garage_lite.services.backup.repository import pack
@@ -27,6 +27,8 @@ from garage_lite.services.backup.repository.pack import Kind
 
 FILES_MAX: Final = 1 << 22
 """Ends a listing that would go on for ever. That many full packs hold 32 TiB."""
+SUSPECT, DAMAGED = 1, 2
+"""Values of `is_suspect`. A DAMAGED file has been read in full, so all its bad copies are known."""
 _FILE_BYTES_MAX: Final = 1 << 40
 _SHARE: Final = "(1 + {}.id % 1000000007)"
 """What a row of `packs` adds to the checksum."""
@@ -97,6 +99,11 @@ class Index:
 
     def has(self, blob: bytes) -> bool:
         return self._db.execute("SELECT 1 FROM blobs WHERE blob = ?", [blob]).fetchone() is not None
+
+    def has_sound_copy(self, blob: bytes) -> bool:
+        """Return whether a pack without known damage has the blob."""
+        statement = "SELECT 1 FROM blobs JOIN packs ON id = pack WHERE blob = ? AND NOT is_suspect"
+        return self._db.execute(statement, [blob]).fetchone() is not None
 
     def contents(self, number: int) -> tuple[bytes, bytes]:
         """Return a pack's name and its verified table of contents, which is empty if unknown."""
@@ -254,12 +261,30 @@ class Index:
     def note_damage(self, name: bytes, blobs: Iterable[bytes]) -> None:
         """Record that a file is damaged, and with it its copies of these blobs."""
         db, number = self._db, id_of(name)
-        db.execute("UPDATE packs SET is_suspect = 1 WHERE id = ?", [number])
+        db.execute("UPDATE packs SET is_suspect = max(is_suspect, 1) WHERE id = ?", [number])
         statement = (
             "UPDATE entries SET is_damaged = 1 WHERE blob = ? AND pack = ? AND NOT is_damaged"
         )
         if db.executemany(statement, ((blob, number) for blob in blobs)).rowcount > 0:
             self._count_loss()
+
+    def note_checked(self, number: int, is_intact: bool, bad: Collection[bytes]) -> bool:
+        """Record what reading a whole file has shown, in place of what was known about it.
+
+        Return whether it has damage that no such read had found.
+        """
+        db, (name, contents) = self._db, self.contents(number)
+        ((before,),) = db.execute("SELECT is_suspect FROM packs WHERE id = ?", [number])
+        losses = self.losses()
+        if before:
+            db.executemany(
+                "UPDATE entries SET is_damaged = 0 WHERE blob = ? AND pack = ? AND is_damaged",
+                ((each.blob, number) for each in pack.entries(contents) if each.blob not in bad),
+            )
+        self.note_damage(name, bad)
+        state = 0 if is_intact else DAMAGED
+        db.execute("UPDATE packs SET is_suspect = ? WHERE id = ?", (state, number))
+        return not is_intact and (before != DAMAGED or losses != self.losses())
 
     # --- checking the cache itself
 

@@ -38,6 +38,7 @@ LENGTH_BYTES: Final = 4
 BLOBS_MAX: Final = 8192
 _HEADER_BYTES: Final = 17
 _ENTRY: Final = struct.Struct("<32sI?")
+ENTRY_BYTES: Final = _ENTRY.size
 CONTENTS_BYTES_MAX: Final = _HEADER_BYTES + BLOBS_MAX * _ENTRY.size
 _SMALLEST_STEP: Final = 256 * KIB
 _PATH: Final = re.compile(rf"(?:{PACKS}/[0-9a-f]{{2}}|{INDEXES})/([0-9a-f]{{64}})")

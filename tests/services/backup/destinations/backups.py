@@ -13,6 +13,7 @@ from garage_lite.services.backup import format1
 from garage_lite.services.backup.generations import need_generations, prune_repository
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import claim_repository, open_repository
+from garage_lite.services.backup.repair import Repair
 from garage_lite.services.backup.repository.blobs import BlobWriter, stored_form
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.repository.root import Generation, Owner, Summary
@@ -52,7 +53,8 @@ async def add_generation(repository, data, **fields):
     blobs = repository.blobs
     async with writer_of(repository) as writer:
         await format1.convert(repository, writer)
-        await blobs.check(lambda *_: None, everything=await repository.damage_found())
+        repair = Repair(repository, lambda progress: None)
+        await repair.find_damage()
         for name, stored in map(stored_form, data):
             if not await blobs.scratch.run(blobs.has, name):
                 await writer.add(Kind.DATA, name, stored)
@@ -63,7 +65,7 @@ async def add_generation(repository, data, **fields):
         new = Generation(summary, manifest, 0, 0, **fields)
         root = repository.root
         await repository.commit(replace(root, generations=(new, *root.generations)).retained())
-        await repository.set_damage_found(False)
+        await repair.committed()
         await prune_repository(repository, writer)
 
 

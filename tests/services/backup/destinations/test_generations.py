@@ -15,7 +15,6 @@ from garage_lite.services.backup.generations import (
     set_retention,
 )
 from garage_lite.services.backup.opening import claim_repository, describe, open_repository
-from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
 from garage_lite.services.backup.repository.root import ROOT_COPY, Generation, Root, Summary
@@ -209,23 +208,6 @@ async def test_unreadable_metadata_puts_pruning_off_but_not_for_ever(is_put_back
     assert (found.damage.count, found.older_damage.metadata) == (0, not is_put_back)
     if is_put_back:
         assert await read_back(host) == [{block(20)}, {block(1)}]
-
-
-@pytest.mark.tier("medium")
-@simulated
-async def test_a_sample_reads_little_but_finds_missing_files_and_in_time_altered_ones(monkeypatch):
-    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 3000)
-    host, data = SimHost(), blocks(*range(12))
-    await back_up(host, data)
-    found = await verified(host, sample_bytes=6000)
-    assert found.damage.count == 0 and 6000 <= found.read_bytes < 12_000
-    paths = [await path_holding(host, name_of(each)) for each in data[:3]]
-    host.files.remove(paths[0])
-    shorten(host, paths[1], None)
-    assert (await verified(host, sample_bytes=1)).damage.blocks == 2
-    host.files.rot(paths[2], 100)
-    counts = {(await verified(host, sample_bytes=9000)).damage.blocks for _ in range(20)}
-    assert counts == {2, 3}
 
 
 @simulated

@@ -159,7 +159,7 @@ async def test_a_rolled_back_deleted_or_replaced_backup_needs_force(w):
 async def test_altered_data_is_noted_and_repaired(w):
     for name, data in (await contents(w, "packs")).items():
         await w.backend.write(name, [bytes([data[0] ^ 1]), data[1:]])
-    found = await verified(w.machine, w.location, sample_bytes=1 << 20)
+    found = await verified(w.machine, w.location)
     assert found.damage.packs == 2 and (await describe(w.machine, w.location)).damage_found
     await back_up(w.machine, FIRST, w.location)
     assert not (await describe(w.machine, w.location)).damage_found

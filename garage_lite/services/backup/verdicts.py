@@ -1,0 +1,91 @@
+"""Remembers in the cache what each generation lacks.
+
+Finding that out reads all of a generation's rows. The answer stays true until the index loses a
+blob, or gets one back that was absent, so the daily check rarely has to ask.
+"""
+
+from __future__ import annotations
+
+from dataclasses import astuple, dataclass, field
+from typing import Final
+
+import msgpack
+from blake3 import blake3
+
+from garage_lite.services.backup.repository.blobs import Blobs
+from garage_lite.services.backup.repository.root import Generation, Root
+
+NAMED_MAX: Final = 100
+ABSENT_MAX: Final = 16
+_NAME: Final = "verdicts 1"
+
+
+@dataclass(slots=True)
+class Damage:
+    """What is damaged or missing in a backup."""
+
+    blocks: int = 0
+    metadata: int = 0
+    """Damaged metadata. With any, some objects can't be found."""
+    indexes: int = 0
+    """Copies of the root and of the metadata, and the index files. Nothing is lost with them."""
+    packs: int = 0
+    """The damaged packs, up to NAMED_MAX."""
+    named: list[str] = field(default_factory=list)
+    """Descriptions of the first NAMED_MAX."""
+    absent: list[bytes] = field(default_factory=list)
+    """The first ABSENT_MAX of the blobs that one generation lacks."""
+    is_manifest_lost: bool = False
+    """Whether nothing of one generation can be restored."""
+
+    @property
+    def count(self) -> int:
+        return max(self.blocks + self.metadata, self.packs) + self.indexes
+
+    def name(self, text: str) -> None:
+        if len(self.named) < NAMED_MAX and text not in self.named:
+            self.named.append(text)
+
+    def add(self, other: Damage) -> None:
+        self.blocks += other.blocks
+        self.metadata += other.metadata
+        for text in other.named:
+            self.name(text)
+
+
+@dataclass(slots=True)
+class Verdicts:
+    losses: int
+    """What `Index.losses` returned before they were reached."""
+    generations: dict[bytes, Damage] = field(default_factory=dict)
+    """By `key_of`."""
+    kept_packs: list[bytes] = field(default_factory=list)
+    """The damaged packs that pruning keeps, because a generation lacks one of their blobs."""
+
+
+def key_of(generation: Generation) -> bytes:
+    return blake3(f"{generation.summary.made_ms} {generation.manifest}".encode()).digest(16)
+
+
+async def load_verdicts(blobs: Blobs, losses: int) -> Verdicts:
+    """Return those that are still true, if the index has counted this many losses."""
+    if (data := await blobs.cache.get(_NAME)) is not None:
+        counted, stored, kept_packs = msgpack.unpackb(data)
+        generations = {key: Damage(*fields) for key, fields in stored}
+        absent = [blob for each in generations.values() for blob in each.absent]
+        if counted == losses and not await blobs.scratch.run(any, map(blobs.has, absent)):
+            return Verdicts(losses, generations, kept_packs)
+    return Verdicts(losses)
+
+
+async def save_verdicts(blobs: Blobs, root: Root, verdicts: Verdicts) -> None:
+    known = verdicts.generations
+    stored = [(key, astuple(known[key])) for key in map(key_of, root.generations) if key in known]
+    await blobs.cache.put(_NAME, msgpack.packb([verdicts.losses, stored, verdicts.kept_packs]))
+
+
+async def note_written(blobs: Blobs, root: Root, losses: int) -> None:
+    """Record that the newest generation was written while the index had counted these losses."""
+    verdicts = await load_verdicts(blobs, losses)
+    verdicts.generations[key_of(root.generations[0])] = Damage()
+    await save_verdicts(blobs, root, verdicts)
