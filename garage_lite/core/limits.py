@@ -110,6 +110,8 @@ LOG_FILE_BYTES: Final = 16 * MIB
 TRANSACTION_BYTES_MAX: Final = MIB
 COMMIT_QUEUE_BYTES_MAX: Final = 4 * MIB
 """Maximum size of the records queued for the WAL. Above it, writers wait (backpressure)."""
+SNAPSHOT_LOG_ROW_BYTES: Final = 256 * KIB
+"""A larger memtable is flushed before a backup's snapshot, since the backup would hold a copy."""
 
 # --- peers
 LINGERING_BYTES_MAX: Final = MIB
@@ -225,6 +227,8 @@ MEMORY_STRAGGLERS: Final = 3 * MIB
 BACKUP_JOBS_MAX: Final = 3
 """The runs, checks and restores that are active at once. Each has threads, a temporary database
 and a part of the buffers. Three allow a disk and a friend beside a destination that hangs."""
+BACKUP_FILTER_BYTES: Final = 256 * KIB
+"""The Bloom filter of the blocks that a run will copy. It is precise for up to 200,000."""
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
 """Blocks that a backup reads at once."""
 BACKUP_PACK_BYTES: Final = 8 * MIB

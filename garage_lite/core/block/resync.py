@@ -41,6 +41,8 @@ RETRY_US_MAX: Final = 64 * RETRY_FIRST_US
 DELETE_DELAY_US: Final = BLOCK_DELETE_DELAY_MS * 1000
 LEASE_CHECK_US: Final = DELETE_DELAY_US // 2
 """Delay before rechecking a block that a long read still needs."""
+BACKUP_CHECK_US: Final = 24 * 3_600_000_000
+"""The same for a block that a backup holds. See `core/workers/block/held.py`."""
 
 EARLY_DELETE_US: Final = 3_000_000
 """The deletion delay on a node that is short of space. The other owners of the block receive the
@@ -190,6 +192,8 @@ class LocalBlockState:
     complete: bool = True
     """This node has every acknowledged reference to the block, meaning it has not recently lost
     rows. Otherwise it deletes nothing."""
+    held_by_backup: bool = False
+    """The block is `leased` by a backup. Only `BlockStore.state_for_deletion` finds that out."""
 
 
 class BlockStatus(IntEnum):
@@ -237,7 +241,8 @@ def decide(entry: ResyncEntry, state: LocalBlockState, now_us: int) -> ResyncDec
             ResyncAction.WAIT, entry._replace(due_us=entry.unreferenced_since_us + DELETE_DELAY_US)
         )
     if state.leased:
-        return ResyncDecision(ResyncAction.WAIT, entry._replace(due_us=now_us + LEASE_CHECK_US))
+        wait_us = BACKUP_CHECK_US if state.held_by_backup else LEASE_CHECK_US
+        return ResyncDecision(ResyncAction.WAIT, entry._replace(due_us=now_us + wait_us))
     return ResyncDecision(ResyncAction.DELETE)
 
 

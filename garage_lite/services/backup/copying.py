@@ -41,6 +41,7 @@ from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
 from garage_lite.services.backup.repository.tables import Chunk, Row, Tables, write_table
 from garage_lite.services.backup.source import (
+    AFTER_ALL_BLOCKS,
     BATCH_BLOCKS,
     CATALOG,
     PARALLEL_BLOCKS_MAX,
@@ -63,6 +64,8 @@ REREADS_MAX: Final = 5
 """How often an object is read again after its blocks were copied."""
 _PARALLEL_SCANS: Final = 4
 _PARALLEL_OBJECTS: Final = 16
+_RELEASE_BATCHES: Final = 16
+"""After this many batches, the source is told how far the run has come."""
 _READING_ORDER: Final = (
     Table.BUCKET_STATE,
     Table.PART,
@@ -366,6 +369,7 @@ class Copy:
                 await store_oldest()
         finally:
             await cancel_and_wait(*(task for _, _, task in reads))
+        await self._source.release(AFTER_ALL_BLOCKS)
         await self._writer.flush()
         self._advance(0)
         if not is_whole:
@@ -410,13 +414,19 @@ class Copy:
         """Yield the wanted blocks in disk order, with the size of each batch. Other nodes have
         appended theirs in about the order of the uploads."""
         blocks: list[BlockHash] = []
-        total = 0
-        statement = "SELECT block, size FROM wanted ORDER BY position, clock, number"
+        total = count = 0
+        starts: deque[bytes] = deque(maxlen=PARALLEL_BLOCKS_MAX + 1)
+        """The first positions of this batch and of those that may still be being read."""
+        statement = "SELECT position, block, size FROM wanted ORDER BY position, clock, number"
         async for rows in self._scratch.batches(statement):
-            for block, size in rows:
+            for position, block, size in rows:
                 if blocks and (len(blocks) == BATCH_BLOCKS or total + size > _BATCH_BYTES):
                     yield blocks, total
-                    blocks, total = [], 0
+                    blocks, total, count = [], 0, count + 1
+                if not blocks:
+                    starts.append(position)
+                    if count % _RELEASE_BATCHES == 0:
+                        await self._source.release(starts[0])
                 blocks.append(block)
                 total += size
         if blocks:

@@ -93,6 +93,9 @@ class OlderNodeSource(SnapshotRows):
         responses = [await self._call("block", block) for block in blocks]
         return [each and StoredBlock(each[0], [each[1]]) for each in responses]
 
+    async def release(self, position: bytes) -> None:
+        """This node holds its blocks until the end."""
+
     async def committed(self, address: str, seen: Seen) -> None:
         """This node keeps no record of roots. A rollback is noticed once it has been updated."""
 

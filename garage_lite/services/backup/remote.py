@@ -155,6 +155,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             found = await source.blocks(blocks)
             forms = [each and [each.compressed, each.size] for each in found]
             return _streamed(forms, [part for each in found if each for part in each.buffers])
+        case ["release", bytes() as position]:
+            return await source.release(position)
         case ["origin"]:
             return _streamed(None, [msgpack.packb(await source.origin())])
         case ["committed", str() as address, [str(), int(), bool()] as seen]:
@@ -279,6 +281,13 @@ class _RemoteSource:
             found.append(StoredBlock(compressed, [rest[:size]]) if form else None)
             rest = rest[size:]
         return found
+
+    async def release(self, position: bytes) -> None:
+        try:
+            await self.call("release", position)
+        except BackupFailed as error:  # An older node holds its blocks until the end.
+            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+                raise
 
     async def origin(self) -> Origin:
         return Origin(*await self._unpacked("origin"))

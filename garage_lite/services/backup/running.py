@@ -13,7 +13,8 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.node import Node
 from garage_lite.services.backup.cluster_source import ClusterSource
 from garage_lite.services.backup.history import NodeHistory
-from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.hold import BlockHold
+from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import Claimant
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.snapshot import NO_LAYOUT, Snapshot
@@ -49,10 +50,9 @@ async def node_source(
 ) -> AsyncIterator[BackupSource]:
     """Serve as the source of one backup. Several may be open at a time.
 
-    `note` changes the node's record of its backups. A single node deletes no block until the end.
-    Raises BackupFailed.
+    `note` changes the node's record of its backups. Raises BackupFailed.
     """
-    claimant, store = await node_claimant(host, node), node.storage.blocks.store
+    claimant = await node_claimant(host, node)
     history = NodeHistory(
         node.state.get, lambda: node.metadata.position[1], lambda: node.losses.open
     )
@@ -63,31 +63,74 @@ async def node_source(
             yield ClusterSource(parts, claimant, run, node)
             return
 
-        async def open_metadata() -> Metadata:
-            snapshot = Snapshot(host, node)
-            stack.callback(snapshot.discard)
-            return await run(Metadata, host, await snapshot.take(run), stack)
+        with contextlib.closing(_RunningNode(parts, claimant, run, stack, node)) as source:
+            yield source
 
-        async def read_block(block: BlockHash) -> StoredBlock | None:
-            try:
-                return await store.files.get_stored(block)
-            except DiskUnavailable as error:
-                raise BackupFailed(f"A block can't be read: {error.message}") from error
-            except StorageFailed as error:
-                await run(fail_if_denied, error)
-                if store.files.is_indexing:  # it may not be lost
-                    raise BackupFailed(
-                        "The node is still indexing its pack files. Try again when it has"
-                        " finished; `garage-lite worker list` shows the progress."
-                    ) from error
-                if isinstance(error, DiskUnavailable):
-                    raise
-                for directory in store.files.directories:
-                    await run(directory.check_mounted)
-                return None
 
-        async def read_blocks(blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
-            return [await read_block(block) for block in blocks]
+class _RunningNode(SnapshotSource):
+    """A snapshot's rows, and its blocks from wherever the node has them now."""
 
-        with store.leases.hold_all_blocks():
-            yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)
+    def __init__(
+        self,
+        parts: NodeParts,
+        claimant: Claimant,
+        run: InThread,
+        stack: contextlib.ExitStack,
+        node: Node,
+    ) -> None:
+        super().__init__(parts, claimant, run, self._open_snapshot, self._read_held_blocks)
+        self._node, self._store = node, node.storage.blocks.store
+        self._hold: BlockHold | None = None
+        self._files = contextlib.ExitStack()
+        """Closes and removes the snapshot. That blocks."""
+        stack.callback(self._files.close)
+
+    def close(self) -> None:
+        if self._hold is not None:
+            self._hold.close()
+
+    async def _open_snapshot(self) -> Metadata:
+        """A run that is repeated gets a new one."""
+        self.close()
+        await self._run(self._files.close)
+        host, hold = self._parts.host, BlockHold(self._store.leases, self._run)
+        self._hold, snapshot = hold, Snapshot(host, self._node)
+        self._files.callback(snapshot.discard)
+        metadata = await self._run(Metadata, host, await snapshot.take(self._run), self._files)
+        if not metadata.damage:  # Otherwise an object may have lost its references.
+            hold.limit_to(metadata.rows)
+        return metadata
+
+    async def positions(self, blocks: Sequence[BlockHash]) -> list[bytes]:
+        if self._hold is not None:
+            self._hold.choose(blocks)
+        return await super().positions(blocks)
+
+    async def release(self, position: bytes) -> None:
+        if self._hold is not None:
+            self._hold.release(position)
+
+    async def _read_held_blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
+        return [await self._read_block(block) for block in blocks]
+
+    async def _read_block(self, block: BlockHash) -> StoredBlock | None:
+        files = self._store.files
+        try:
+            return await files.get_stored(block)
+        except DiskUnavailable as error:
+            raise BackupFailed(f"A block can't be read: {error.message}") from error
+        except StorageFailed as error:
+            await self._run(fail_if_denied, error)
+            if files.is_indexing:  # it may not be lost
+                raise BackupFailed(
+                    "The node is still indexing its pack files. Try again when it has"
+                    " finished; `garage-lite worker list` shows the progress."
+                ) from error
+            if self._hold is not None and await self._hold.has_released(block):
+                raise BackupFailed(
+                    "A block had to be read again, and the node no longer has it. Run the backup"
+                    " again."
+                ) from error
+            for directory in files.directories:
+                await self._run(directory.check_mounted)
+            return None

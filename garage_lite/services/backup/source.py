@@ -64,6 +64,8 @@ PARALLEL_BLOCKS_MAX: Final = 4
 PROBLEMS_MAX: Final = 100
 CATALOG: Final = catalog_row(Table.BUCKET, b""), catalog_row(Table.OBJECT, b"")
 """The start and the end of the catalog's keys."""
+AFTER_ALL_BLOCKS: Final = b"\xff" * 64
+"""It is greater than the position of any block."""
 
 StoredRow = tuple[bytes, bytes]
 Note = Callable[[Callable[[BackupRecord], BackupRecord]], Awaitable[None]]
@@ -122,6 +124,11 @@ class BackupSource(Protocol):
 
     async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
         """Return up to BATCH_BLOCKS verified blocks, with None for each that has no good copy."""
+        ...
+
+    async def release(self, position: bytes) -> None:
+        """Let the node delete blocks again. From now on, the run reads only blocks that it has
+        passed to `positions`, and none that lies before `position`."""
         ...
 
     async def origin(self) -> Origin:
@@ -290,6 +297,9 @@ class LocalSource:
     def _origin(self, history: dict[str, Any], problems: list[str]) -> Origin:
         made_ms, hostname, run = self._made_ms, self._parts.hostname, self._run_number
         return Origin(made_ms, hostname, __version__, run, self._settings, history, problems)
+
+    async def release(self, position: bytes) -> None:
+        """Only a running single node holds blocks."""
 
     async def committed(self, address: str, seen: Seen) -> None:
         host, directory = self._parts.host, self._parts.config.metadata_dir

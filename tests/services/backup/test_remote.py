@@ -1,41 +1,14 @@
 """The RPC between the command and a running node, without a connection."""
 
-import contextlib
-
-import msgpack
 import pytest
 
-from garage_lite.core.errors import GarageLiteError, InvalidArgument
-from garage_lite.core.net.rpc.session import RpcReply
-from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.services.backup import remote
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.repository.backend import BackupFailed
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
+from tests.services.backup.rpc import Client, serving
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content, ignore
-
-
-class Client:
-    """Passes requests and responses through msgpack, as a link does."""
-
-    def __init__(self, handle):
-        self.session, self._handle = self, handle
-
-    async def call(self, endpoint, payload, **options):
-        try:
-            reply = await self._handle(msgpack.unpackb(msgpack.packb(payload[1])))
-        except GarageLiteError as error:
-            raise PeerFailed(type(error).__name__, error.message, 500) from error
-        reply = reply if isinstance(reply, RpcReply) else RpcReply(reply)
-        return RpcReply(msgpack.unpackb(msgpack.packb(reply.payload)), reply.stream)
-
-
-@contextlib.asynccontextmanager
-async def serving(host):
-    async with host.running() as node:
-        server = remote.SourceServer(node.service, host.entropy)
-        yield node, server
-        await server.stop()
 
 
 @simulated

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from garage_lite.core.block.refcount import live_count, references, slice_of_references
 from garage_lite.core.block.resync import (
@@ -75,6 +75,16 @@ class BlockStore:
         if not (present or (owner and live)):  # An unreadable file can still be deleted.
             present = self.files.stored_size(block) is not None
         return LocalBlockState(live, present, leased, owner, self.complete(block))
+
+    async def state_for_deletion(self, block: BlockHash) -> LocalBlockState:
+        """Like `local_state`, but a block that a backup holds is leased too.
+
+        The backups are asked second: one that begins later does not have an unreferenced block.
+        """
+        state = self.local_state(block)
+        if (state.owner and state.live) or not await self.leases.is_held_by_backup(block):
+            return state
+        return replace(state, leased=True, held_by_backup=True)
 
     async def status(self, block: BlockHash) -> BlockStatus:
         """Return the status of a block to report to a peer. Raises StorageFailed."""

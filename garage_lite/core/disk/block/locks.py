@@ -9,10 +9,13 @@ and then `wait_for_holders`. Acquire a block's lock before any of the block stor
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
+
+Holds = Callable[[BlockHash], Awaitable[bool]]
+"""Function that returns whether a backup still needs a block."""
 
 
 class _Entry:
@@ -77,12 +80,17 @@ class BlockLeases:
     id or the blocks that it has yet to read. Code that deletes data checks `held` first and retries
     later. An upload leases its blocks until their references are durable.
 
-    A backup or a snapshot leases all blocks at once, which takes no memory per block.
+    `meta snapshot` leases all blocks at once, and a backup is asked about each block before its
+    deletion. Neither takes memory per block.
     """
 
     def __init__(self) -> None:
         self._holders: dict[bytes, int] = {}
         self._holders_of_all_blocks = 0
+        self._backups: list[Holds] = []
+        self.ended_backups = 0
+        self.backup_releases = 0
+        """How often a running backup has begun to hold fewer blocks."""
 
     def __len__(self) -> int:
         return len(self._holders)
@@ -95,6 +103,25 @@ class BlockLeases:
             yield
         finally:
             self._holders_of_all_blocks -= 1
+
+    @contextmanager
+    def hold_for_backup(self, holds: Holds) -> Iterator[None]:
+        """Keep the blocks that `holds` selects from being deleted. They may still be moved."""
+        self._backups.append(holds)
+        try:
+            yield
+        finally:
+            self._backups.remove(holds)
+            self.ended_backups += 1
+
+    def note_backup_release(self) -> None:
+        self.backup_releases += 1
+
+    async def is_held_by_backup(self, block: BlockHash) -> bool:
+        for holds in list(self._backups):
+            if holds in self._backups and await holds(block):
+                return True
+        return False
 
     @contextmanager
     def hold(self, *names: bytes) -> Iterator[None]:
@@ -113,7 +140,7 @@ class BlockLeases:
         return bool(self._holders_of_all_blocks)
 
     def held(self, name: bytes) -> bool:
-        """Return whether a block hash or a data id is leased."""
+        """Return whether a block hash or a data id is leased, other than by a backup."""
         if self._holders_of_all_blocks and len(name) == BLOCK_HASH_BYTES:
             return True
         return name in self._holders

@@ -15,6 +15,7 @@ A `RowObserver` is notified of changed rows at the moment when they become visib
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import itertools
 import logging
@@ -48,7 +49,11 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.executor import ThreadPool
-from garage_lite.core.limits import COMMIT_QUEUE_BYTES_MAX, TRANSACTION_BYTES_MAX
+from garage_lite.core.limits import (
+    COMMIT_QUEUE_BYTES_MAX,
+    SNAPSHOT_LOG_ROW_BYTES,
+    TRANSACTION_BYTES_MAX,
+)
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.manifest import FORMAT, Range
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch
@@ -545,15 +550,26 @@ class MetadataStore:
         while (
             self._memtables.frozen is not None or len(self._memtables.active) or self._wal.damaged
         ):
-            if self._failed:
-                raise StorageFailed(self._failed)
-            if self._compactor.disk_full:
-                raise DiskFull
-            self._stalls.check()
-            if self._memtables.frozen is None:
-                self._memtables.freeze(self._sequence)
-            self._compactor.wake()
-            await self._progress()
+            await self._flush_step()
+
+    async def _flush_above(self, size: int) -> None:
+        """Unlike `flush`, this does not follow the rows that are written meanwhile."""
+        first = self._memtables.active
+        while (frozen := self._memtables.frozen) is not None or first.bytes > size:
+            if first is not self._memtables.active and first is not (frozen and frozen.table):
+                return
+            await self._flush_step()
+
+    async def _flush_step(self) -> None:
+        if self._failed:
+            raise StorageFailed(self._failed)
+        if self._compactor.disk_full:
+            raise DiskFull
+        self._stalls.check()
+        if self._memtables.frozen is None:
+            self._memtables.freeze(self._sequence)
+        self._compactor.wake()
+        await self._progress()
 
     async def compact(self) -> CompactionReport:
         """Remove all dead rows that are durable now from the disk, except in damaged SSTables.
@@ -624,12 +640,13 @@ class MetadataStore:
         except OSError as error:
             raise StorageFailed(f"the metadata manifest can't be written: {error}") from error
 
-    async def snapshot(self, name: str, parent: str | None = None) -> str:
+    async def snapshot(self, name: str, parent: str | None = None, *, flush: bool = False) -> str:
         """Create the snapshot `name` of everything that is durable now, and return its directory.
 
         The directory is in `parent`, or else with the other snapshots, and can be opened as a
         store. The files are verified first, so that damage is known before older snapshots are
-        pruned. Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
+        pruned. With `flush`, few rows are left in its log, which a reader must keep in memory.
+        Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
         """
         path = f"{parent or self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
@@ -637,10 +654,13 @@ class MetadataStore:
                 f"a snapshot can't be named {name!r}: use only letters, digits, dots, underscores "
                 "and hyphens"
             )
-        return await self._stalls.in_time(self._snapshot(path))
+        return await self._stalls.in_time(self._snapshot(path, flush))
 
-    async def _snapshot(self, path: str) -> str:
+    async def _snapshot(self, path: str, flush: bool) -> str:
         await self.scrub(paced=False)
+        if flush:
+            with contextlib.suppress(DiskFull, StorageFailed):  # the log then has the rows
+                await self._flush_above(SNAPSHOT_LOG_ROW_BYTES)
         try:
             await self._take_snapshot(path)
         except DamagedLog as damage:

@@ -30,6 +30,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.block.held import ReleasedBlocks
 from garage_lite.core.workers.block.resync import ResyncEntryChanged
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -50,6 +51,7 @@ class ReclaimWorker:
     def __init__(self, store: BlockStore, unreferenced: Unreferenced) -> None:
         self._store = store
         self._unreferenced = unreferenced
+        self._released = ReleasedBlocks(store)
         self._scan_from = _START
         self._wasted_us = 0
         """Time that this pass has spent on batches of which nothing could be deleted."""
@@ -58,6 +60,11 @@ class ReclaimWorker:
         """Whether this pass has left the file of an unreferenced block for a later one."""
 
     async def work(self) -> StepResult:
+        has_more = await self._released.step()
+        result = await self._reclaim()
+        return BUSY if has_more else result
+
+    async def _reclaim(self) -> StepResult:
         store, space = self._store, self._store.files.space
         begun_us, now_us = store.clock.monotonic_us(), store.clock.now_us()
         start, self._scan_from = self._scan_from, _START
@@ -74,6 +81,7 @@ class ReclaimWorker:
             if (entry := store.entry(block)) is not None
             and is_index_row_valid(due_us, entry)
             and entry.unreferenced_since_us
+            and not await store.leases.is_held_by_backup(block)
         }
         ready = [
             block
@@ -113,7 +121,7 @@ class ReclaimWorker:
                 raise ResyncEntryChanged
 
         async with store.locks.hold(block):
-            state = store.local_state(block)
+            state = await store.state_for_deletion(block)
             if store.entry(block) != seen or not may_delete_early(state):
                 return False
             await store.files.delete(block)

@@ -364,9 +364,12 @@ class ResyncQueue:
                 if entry is None or not is_index_row_valid(due_us, entry):
                     await self._drop_stale_row(block, due_us, entry)
                     return
-                decision = decide(entry, store.local_state(block), store.clock.now_us())
+                state = await store.state_for_deletion(block)
+                decision = decide(entry, state, store.clock.now_us())
                 if decision.action not in (ResyncAction.FETCH, ResyncAction.HANDOFF):
                     await self._apply_decision(block, due_us, entry, decision)
+                    if state.held_by_backup and not await store.leases.is_held_by_backup(block):
+                        store.leases.note_backup_release()  # `held.py` may have missed the entry
                     return
             if decision.action is ResyncAction.HANDOFF:
                 await self._hand_off(block, due_us, entry)
@@ -462,7 +465,7 @@ class ResyncQueue:
         store = self.store
         owners = await self._offer(block)
         async with store.locks.hold(block):
-            facts = store.local_state(block)
+            facts = await store.state_for_deletion(block)
             if facts.owner or store.entry(block) != entry:
                 raise Unavailable("the layout changed while the block was handed over")
             now_us = store.clock.now_us()

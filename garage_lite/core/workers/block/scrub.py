@@ -346,7 +346,7 @@ class ScrubWorker:
     async def _check_orphan(self, block: BlockHash, checked: FileCheckResult) -> None:
         """Queue an orphaned file for resync, or delete it if it is quarantined and not needed."""
         async with self._store.locks.hold(block):
-            facts = self._store.local_state(block)
+            facts = await self._store.state_for_deletion(block)
             kept = facts.owner and facts.live
             if kept or self._store.entry(block) is not None:
                 return

@@ -301,7 +301,7 @@ class DirectoryCopy:
         is_packed = at is not None and not at.quarantined and block not in blocks.context.unreadable
         if at and is_packed and blocks.packs.io.known_directory(at.pack) not in (None, source):
             return False
-        state = self._store.local_state(block)
+        state = await self._store.state_for_deletion(block)
         if state.complete and not (state.live or state.leased or self._store.entry(block)):
             return False
         if blocks.writes_packs:
