@@ -22,8 +22,8 @@ from tests.process import PROGRAM
 from tests.release.nodes import ROOT, TreeNode, request
 from tests.release.released_code import released_tree  # noqa: F401
 from tests.services.backup.machine import command
-from tests.services.backup.round_trip import simulated
-from tests.services.backup.world import SimHost
+from tests.services.backup.round_trip import first_block, simulated
+from tests.services.backup.world import SimHost, content
 from tests.waiting import until
 from tests.web.admin.schema_check import Checker
 from tests.web.certificates import make_certificate
@@ -142,16 +142,18 @@ async def test_a_lease_that_is_not_renewed_ends_the_hold_and_fails_the_run():
     async with host.running() as node:
         server = remote.SourceServer(node.service, host.entropy)
         leases = node.node.storage.blocks.store.leases
+        await node.put(a=content(1))
+        block = first_block(content(1))
         session, *_ = await server.handle([None, "open", remote.PROTOCOL])
         await server.handle([session, "begin", "/usb/backup", "/usb"])
         for _ in range(20):
             await server.handle([session, "renew"])
-        assert leases.held(bytes(32))
+        assert await leases.is_held_by_backup(block)
         await server.handle([None, "open", remote.PROTOCOL])
         with pytest.raises(BackupFailed, match="Another backup"):
             await server.handle([None, "open", remote.PROTOCOL])
         await asyncio.sleep(remote.LEASE_SECONDS)
-        assert not leases.held(bytes(32))
+        assert not await leases.is_held_by_backup(block)
         with pytest.raises(BackupFailed, match="no longer holds the blocks"):
             await server.handle([session, "blocks", [bytes(32)]])
 
