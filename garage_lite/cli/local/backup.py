@@ -31,6 +31,7 @@ from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
+from garage_lite.services.backup.caches import command_caches, with_sound_cache
 from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.generations import set_retention
@@ -113,7 +114,8 @@ async def _create(
     location = await location_of(
         context, host, values["dest"], encrypt=values["encrypt"], may_be_new=True
     )
-    location = replace(location, bandwidth=bandwidth)
+    caches = None if context.flags.rpc_host else command_caches(host, context.config)
+    location = replace(location, bandwidth=bandwidth, cache=caches)
     old = None
     if changes:
         with contextlib.suppress(NoBackup):
@@ -142,11 +144,11 @@ async def _create(
         return location, created, [] if context.flags.rpc_host else [*source.claimant.directories]
 
     try:
-        return await run(prune_first=False)
+        return await with_sound_cache(lambda: run(prune_first=False))
     except DestinationFull:
         if old is None or not _drops_generations(old, retention):
             raise
-    return await run(prune_first=True)
+    return await with_sound_cache(lambda: run(prune_first=True))
 
 
 def _drops_generations(root: Root, retention: Retention) -> bool:

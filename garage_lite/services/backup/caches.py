@@ -18,12 +18,14 @@ from blake3 import blake3
 
 from garage_lite.core.disk.block.directories import TEMPORARY
 from garage_lite.core.disk.monitor import Disk
-from garage_lite.core.errors import DiskNotResponding
+from garage_lite.core.errors import DiskNotResponding, GarageLiteError
 from garage_lite.core.limits import MIB
+from garage_lite.core.net.rpc.identity import load_node_key
 from garage_lite.services.backup.errors import BackupFailed
 from garage_lite.services.backup.host import Host
 
 if TYPE_CHECKING:
+    from garage_lite.config import Config
     from garage_lite.node import Node
 
 log = logging.getLogger(__name__)
@@ -32,6 +34,8 @@ T = TypeVar("T")
 FOLDER: Final = f"{TEMPORARY}/backup-cache"
 BACKUPS_PER_ADDRESS: Final = 4
 """Disks may take turns at one address. The caches that were used last are kept."""
+BACKUPS_MAX: Final = 16
+"""Commands may write to ever new addresses."""
 FREE_BYTES_MIN: Final = 64 * MIB
 """A new cache needs this besides the disk's reserve."""
 _AVOIDED_US: Final = 3600 * 10**6
@@ -133,10 +137,10 @@ class Caches:
         if free < FREE_BYTES_MIN + reserve:
             return None
         if is_own and not exists:
-            others = path.parent.glob(f"{name.partition('-')[0]}-*{_SUFFIX}")
-            newest_first = sorted(others, key=lambda each: -each.stat().st_mtime)
-            for each in newest_first[BACKUPS_PER_ADDRESS - 1 :]:
-                remove_cache(each)
+            for start, most in ((name.partition("-")[0], BACKUPS_PER_ADDRESS), ("", BACKUPS_MAX)):
+                others = path.parent.glob(f"{start}*{_SUFFIX}")
+                for each in sorted(others, key=lambda each: -each.stat().st_mtime)[most - 1 :]:
+                    remove_cache(each)
         rank = exists, host.mount_point(place.path) != "/", free
         return rank, CacheFile(place, path.parent, name if is_own else None)
 
@@ -168,3 +172,14 @@ def node_caches(host: Host, node: Node) -> Caches:
         ]
 
     return Caches(host, node.key.secret, places)
+
+
+def command_caches(host: Host, config: Config) -> Caches | None:
+    """Return the node's caches for a command, or None if its user can't read the node's key."""
+    try:
+        key = load_node_key(host.files, config.metadata_dir)
+    except (OSError, GarageLiteError) as error:
+        log.debug("The node's caches are not used: %s", error)
+        return None
+    places = [Place(each.path) for each in config.data_dir if not each.read_only]
+    return None if key is None else Caches(host, key.secret, lambda: places)

@@ -222,7 +222,12 @@ class Changes:
         new: dict[bytes, bytes] | None = None
         async for page, old, is_last in self._aligned(Table.OBJECT, pages):
             new = dict(page) if new is None else new
-            gone = [key for key, value in old if new.get(key) != value or not new.pop(key)]
+            gone = []
+            for key, value in old:
+                if new.get(key) == value:
+                    del new[key]
+                else:
+                    gone.append(key)
             if record and (gone or (is_last and new)):
                 await self._scratch.run(note, gone, new if is_last else ())
             if is_last:
@@ -239,7 +244,9 @@ class Changes:
         run = self._scratch.run
         async for page, old, is_last in self._aligned(table, pages):
             present = dict(page)
-            lost = [row for row in old if not present.get(row[0])]
+            lost = [
+                (k, value) for k, value in old if not present.get(k) and present.get(k) != value
+            ]
             if lost and (await run(self.split, lost))[1]:
                 raise StageEverything("the node has lost the content of an object")
             if is_last:

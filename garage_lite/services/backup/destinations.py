@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import FRIEND_PREFIX, BackupRecord, BackupSchedule, FailedRun
 from garage_lite.node import Node
+from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.folder_disks import FolderDisks
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
@@ -47,6 +48,7 @@ class Destinations:
         """Returns the way to reach the box of the friend with this name."""
         self.offsite_limits: Sequence[Limit] = ()
         """The node's own bandwidth limits."""
+        self.caches = node_caches(host, node)
         self.disks = FolderDisks(node.disks)
         self.disks.keep_only(self.addresses())
         self._recording = asyncio.Lock()
@@ -120,6 +122,7 @@ class Destinations:
             connect=connect,
             limits=() if schedule.is_folder else self.offsite_limits,
             on=self.disks.of(address),
+            cache=self.caches,
         )
 
     async def location(self, address: str) -> Location:

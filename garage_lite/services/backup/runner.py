@@ -22,6 +22,7 @@ from garage_lite.core.health.backups import (
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup import jobs
+from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.destinations import Destinations
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.priorities import Claim, Kind
@@ -146,6 +147,7 @@ class Runner:
         else:
             name, phase, sample = "Backup verification", "verify", claim.kind is Kind.CHECK
             work = partial(jobs.verify, known, address, self._report, sample=sample)
+        work = partial(with_sound_cache, work)
         self.active, self.progress = claim, Progress(phase)
         job = Job(name, work, partial(self._finish, claim), progress=self._progress_text)
         self.job = known.node.workers.runner.start_job(job)

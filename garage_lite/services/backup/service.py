@@ -280,6 +280,8 @@ class BackupService(Destinations):
             await self._forget_secrets()
 
     async def _forget_secrets(self) -> None:
+        """Also remove the caches of the destinations that are no longer scheduled."""
+        await self.caches.keep_only(self.addresses())
         try:
             await self.secrets.keep_only(self.addresses())
         except GarageLiteError as error:  # the schedule has changed all the same

@@ -99,7 +99,7 @@ class Scratch:
         """Yield the rows of a query, as they were when it began. They are copied to a table."""
         table, last = f"result_{next(self._numbers)}", 0
         await self.query(f"CREATE TABLE {table} AS {statement}", *values)
-        page = f"SELECT * FROM {table} WHERE rowid > ? ORDER BY rowid LIMIT {_BATCH_ROWS}"
+        page = f"SELECT * FROM {table} WHERE _rowid_ > ? ORDER BY _rowid_ LIMIT {_BATCH_ROWS}"
         while rows := await self.query(page, last):
             yield rows
             last += len(rows)
