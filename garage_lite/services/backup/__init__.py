@@ -12,6 +12,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     caches         where a node keeps the cache of each backup
     format1        reads and converts the folders of format 1
     generations    chooses a generation, and removes what none needs
+    cleanup        prunes when that is due, and makes room on a full destination
     host           locks, mount points and file ownership
     folder_disks   the disks of a node's backup folders
     mounts         remembers each folder's disk, and each destination's last root

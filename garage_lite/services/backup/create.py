@@ -25,10 +25,11 @@ from garage_lite.services.backup.changes import (
     changes_since_newest,
     note_whole,
 )
+from garage_lite.services.backup.cleanup import prune_if_due
 from garage_lite.services.backup.copying import Copy
 from garage_lite.services.backup.copying import Report as Report
 from garage_lite.services.backup.format1 import convert
-from garage_lite.services.backup.generations import prune_repository
+from garage_lite.services.backup.generations import commit_generations, prune_repository
 from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
@@ -114,7 +115,7 @@ async def create(
         await source.committed(address, seen)
         await repair.committed()
         report(Progress("cleanup", size=copied_bytes))
-        await _prune(repository, writer)
+        await prune_if_due(repository, writer)
         if repository.seen != seen:
             await source.committed(address, repository.seen)
     if generation.is_complete:
@@ -167,7 +168,7 @@ class _Run:
         old = self.repository.root
         generations = (generation, *(each for each in old.generations if not each.is_checkpoint))
         root = replace(old, retention=self.retention or old.retention, generations=generations)
-        await self.repository.commit(root.retained())
+        await commit_generations(self.repository, self.writer, root.retained())
 
     async def _write(self, changes: Changes | None) -> Generation:
         source, repository, blobs = self.source, self.repository, self.repository.blobs
@@ -202,10 +203,9 @@ class _Run:
     async def _generation(
         self, staging: Staging, tables: Tables, totals: Totals, lost: int, problems: list[str]
     ) -> Generation:
-        """Write the manifest and the index."""
+        """Write the manifest."""
         origin = await self.source.origin()
         manifest = await write_manifest(self.writer, Manifest(origin.settings, tables))
-        await self.writer.write_index()
         summary = Summary(
             origin.made_ms,
             origin.hostname,
@@ -237,14 +237,6 @@ async def _previous_tables(repository: Repository) -> Tables:
             except BackupDamaged as error:
                 log.warning("An earlier generation is damaged: %s", error.message)
     return {}
-
-
-async def _prune(repository: Repository, writer: BlobWriter) -> None:
-    """The generation is durable, so a lack of room for rewritten packs does not fail the run."""
-    try:
-        await prune_repository(repository, writer)
-    except DestinationFull as error:
-        log.warning("Some unused data stays in the backup: %s", error.message)
 
 
 async def _free_added_packs(repository: Repository, writer: BlobWriter) -> None:

@@ -24,7 +24,14 @@ from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter
 from garage_lite.services.backup.repository.prune import prune
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
 from garage_lite.services.backup.repository.root import Generation, Root
-from garage_lite.services.backup.repository.tables import Chunk, Row, read_manifest, visit_rows
+from garage_lite.services.backup.repository.second_copies import need_twice, store_twice
+from garage_lite.services.backup.repository.tables import (
+    Chunk,
+    Row,
+    read_manifest,
+    read_tables,
+    visit_rows,
+)
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +39,12 @@ UNREADABLE_RUNS: Final = "unreadable_runs"
 """In `Generation.history`: how many runs could not read all of the generation's metadata."""
 UNREADABLE_RUNS_MAX: Final = 3
 """Pruning waits for this many runs, in case the damage is temporary or the files are put back."""
-_CHUNKS_MAX: Final = 4096
-"""Generations are marked together until they have this many different chunks."""
+_MARKING: Final = (
+    "CREATE TABLE IF NOT EXISTS marked (blob)",
+    """CREATE TABLE IF NOT EXISTS marked_chunks (
+        base, changes, generation, PRIMARY KEY (base, changes, generation)) WITHOUT ROWID""",
+)
+"""Blobs are appended and then sorted once. Inserting each into `needed` would write a page."""
 
 
 class DataMissing(BackupFailed):
@@ -114,56 +125,82 @@ async def need_generations(repository: Repository, generations: Sequence[Generat
         raise BackupDamaged(causes[0])
 
 
-async def mark(repository: Repository, generations: Sequence[Generation]) -> dict[int, list[str]]:
+async def mark(
+    repository: Repository, generations: Sequence[Generation], *, use_cache: bool = False
+) -> dict[int, list[str]]:
     """Like `need_generations`, but continue after damage.
 
-    Return what could not be read, by the position of its generation.
+    Return what could not be read, by the position of its generation. With `use_cache`, a manifest
+    that the destination has lost may go unnoticed.
     """
-    blobs, damage = repository.blobs, dict[int, list[str]]()
+    blobs, scratch, damage = repository.blobs, repository.blobs.scratch, dict[int, list[str]]()
     await blobs.need_nothing()
-    users: dict[Chunk, list[int]] = {}
+    for statement in _MARKING:
+        await scratch.query(statement)
     for at, generation in enumerate(generations):
         try:
             if generation.format1 is None:
-                for chunk in await _need_chunks(blobs, generation):
-                    users.setdefault(chunk, []).append(at)
+                await _need_chunks(blobs, generation, at, use_cache)
             elif causes := await _need_listed_blocks(repository, generation):
                 damage[at] = causes
         except BackupDamaged as error:
             damage[at] = [error.message]
-        if len(users) >= _CHUNKS_MAX or at == len(generations) - 1:
-            for chunk, cause in await _need_referred(blobs, list(users)):
-                for user in users[chunk]:
-                    damage.setdefault(user, []).append(cause)
-            users.clear()
+    users = "SELECT generation FROM marked_chunks WHERE base = ? AND changes = ?"
+    async for rows in scratch.batches("SELECT DISTINCT base, changes FROM marked_chunks"):
+        chunks = [Chunk(b"", base, changes or None) for base, changes in rows]
+        for chunk, cause in await _need_referred(blobs, chunks):
+            for (at,) in await scratch.query(users, chunk.base, chunk.changes or b""):
+                damage.setdefault(at, []).append(cause)
+    await need_selected(blobs, "SELECT blob FROM marked")
+    for table in ("marked", "marked_chunks"):
+        await scratch.query(f"DELETE FROM {table}")
     return damage
+
+
+async def need_selected(blobs: Blobs, query: str) -> None:
+    """Add the blobs that a query selects to `needed`."""
+    await blobs.scratch.query(
+        f"INSERT OR IGNORE INTO needed (blob) SELECT * FROM ({query}) ORDER BY 1"
+    )
+
+
+async def _mark(blobs: Blobs, names: Iterable[bytes]) -> None:
+    await blobs.scratch.for_each("INSERT INTO marked VALUES (?)", zip(names))
 
 
 async def _need_listed_blocks(repository: Repository, generation: Generation) -> list[str]:
     causes = []
     for piece in format1.parts_of(generation).block_list:
         try:
-            await repository.blobs.need(await format1.listed_blocks(repository, piece))
+            await _mark(repository.blobs, await format1.listed_blocks(repository, piece))
         except BackupDamaged as error:
             causes.append(error.message)
     return causes
 
 
-async def _need_chunks(blobs: Blobs, generation: Generation) -> list[Chunk]:
-    """Mark the generation's metadata, and return the chunks whose rows name further blobs."""
+async def _need_chunks(blobs: Blobs, generation: Generation, at: int, use_cache: bool) -> None:
+    """Mark the generation's metadata, and note the chunks whose rows name further blobs."""
+    pieces = generation.manifest
     with contextlib.suppress(ValueError, TypeError):  # `read_manifest` reports it
-        await blobs.need([bytes.fromhex(piece) for piece in generation.manifest])
-    tables = (await read_manifest(blobs, generation.manifest)).tables
-    for chunks in tables.values():
-        await blobs.need([blob for each in chunks for blob in (each.base, each.changes) if blob])
-    return [chunk for table in REFERRING_TABLES for chunk in tables.get(table, ())]
+        await _mark(blobs, [bytes.fromhex(piece) for piece in pieces])
+    if use_cache:
+        tables = await read_tables(blobs, pieces)
+    else:
+        tables = (await read_manifest(blobs, pieces)).tables
+    for table, chunks in tables.items():
+        await _mark(blobs, [blob for each in chunks for blob in (each.base, each.changes) if blob])
+        if table in REFERRING_TABLES:
+            await blobs.scratch.for_each(
+                "INSERT OR IGNORE INTO marked_chunks VALUES (?, ?, ?)",
+                [(each.base, each.changes or b"", at) for each in chunks],
+            )
 
 
 async def _need_referred(blobs: Blobs, chunks: Sequence[Chunk]) -> list[tuple[Chunk, str]]:
     """Mark the blobs that the rows name. Return each chunk that can't be read, with the cause."""
 
     async def visit(rows: list[Row]) -> None:
-        await blobs.need(await blobs.run(_referred_blobs, rows))
+        await _mark(blobs, await blobs.run(_referred_blobs, rows))
 
     with contextlib.suppress(BackupDamaged):
         await visit_rows(blobs, chunks, visit)
@@ -184,21 +221,28 @@ def _referred_blobs(rows: Iterable[Row]) -> list[bytes]:
         raise BackupDamaged("a generation's list of blocks is not valid") from error
 
 
+async def commit_generations(repository: Repository, writer: BlobWriter, root: Root) -> None:
+    """Replace the root, once all metadata that it leads to is durable in two packs."""
+    await store_twice(writer, root.generations)
+    await writer.write_index()
+    await repository.commit(replace(root, metadata_copies=2))
+
+
 async def prune_repository(
-    repository: Repository, writer: BlobWriter, *, rewrite: bool = True
+    repository: Repository, writer: BlobWriter, *, rewrite: bool = True, keep: str | None = None
 ) -> bool:
     """Remove what no generation of the root needs. Return False if that had to be put off.
 
     While a generation's metadata can't be read, any blob may be one of its own, so nothing is
     removed. After UNREADABLE_RUNS_MAX runs the damage counts as permanent: the generation keeps
     all that its readable metadata leads to, and no restore could find the rest. Without `rewrite`,
-    nothing is written, as on a full disk.
+    nothing is written, as on a full disk. The blobs that the query `keep` selects stay too.
     """
     if repository.is_root_unsure:
         return False
     await (writer.flush() if rewrite else writer.settle())
     generations = repository.root.generations
-    damage = await mark(repository, generations)
+    damage = await mark(repository, generations, use_cache=True)
     runs = [each.history.get(UNREADABLE_RUNS, 0) for each in generations]
     counted = [
         min(count + 1, UNREADABLE_RUNS_MAX) if at in damage else 0 for at, count in enumerate(runs)
@@ -214,6 +258,9 @@ async def prune_repository(
             if any(runs[at] == 0 for at in doubted):
                 await repository.set_damage_found(True)
         return False
+    if keep is not None:
+        await need_selected(repository.blobs, keep)
+    await need_twice(repository.blobs, generations)
     await format1.remove_unneeded(repository, generations)
     await prune(writer, rewrite=rewrite)
     return True

@@ -24,6 +24,7 @@ from garage_lite.services.backup.repository.backend import BackupDamaged, Backup
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.index import id_of
 from garage_lite.services.backup.repository.root import Generation, Root
+from garage_lite.services.backup.repository.second_copies import has_lost_a_copy
 from garage_lite.services.backup.repository.tables import read_tables
 from garage_lite.services.backup.verdicts import (
     ABSENT_MAX,
@@ -173,6 +174,9 @@ async def _file_damage(
         affected = older_damage if name in verdicts.kept_packs and not newest.count else damage
         affected.packs += 1
         affected.name(f"{pack.path_of(kind, name)} is damaged or altered")
+    if not damage.packs and await has_lost_a_copy(repository.blobs, repository.root):
+        damage.packs += 1
+        damage.name("a file with one of the two copies of the metadata is missing")
     return damage, older_damage
 
 

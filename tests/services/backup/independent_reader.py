@@ -4,42 +4,62 @@ It imports nothing from Garage Lite, so a change of the format that the page lac
 """
 
 import base64
+import contextlib
 import json
 import struct
 
 import msgpack
 import zstandard
 from blake3 import blake3
+from nacl.exceptions import CryptoError
 from nacl.pwhash import argon2id
 from nacl.secret import SecretBox
 
+DAMAGE = (ValueError, LookupError, CryptoError, zstandard.ZstdError, struct.error)
+
+
+def _check(is_intact):
+    if not is_intact:
+        raise ValueError("the file is damaged")
+
 
 class Reader:
+    """Reading an object that has lost a blob raises KeyError."""
+
     def __init__(self, files, passphrase=None, generation=0):
         """`files` maps the relative path of each file of the backup to its content."""
-        lines = files["garage-lite-backup"].splitlines(keepends=True)
-        checksum = lines.pop(3).split()[1]
-        assert lines[:2] == [b"garage-lite backup\n", b"format 2\n"]
-        assert checksum.decode() == blake3(b"".join(lines)).hexdigest()
-        body, self.name_key, self.pack_key = lines[3], bytes(32), None
-        if lines[2] != b"encryption none\n":
-            _, _, passes, kib, salt, key = lines[2].decode().split()
-            cost = int(passes), int(kib) * 1024
-            derived = argon2id.kdf(32, passphrase.encode(), bytes.fromhex(salt), *cost)
-            master = SecretBox(derived).decrypt(bytes.fromhex(key))
-            root_key, self.pack_key, self.name_key = (
-                blake3(word, key=master).digest() for word in (b"root", b"content", b"names")
-            )
-            body = SecretBox(root_key).decrypt(base64.b64decode(body))
+        roots, self.name_key, self.pack_key = [], bytes(32), None
+        for name in ("garage-lite-backup", "garage-lite-backup.copy"):
+            with contextlib.suppress(*DAMAGE):
+                roots.append(self._read_root(files[name], passphrase))
         self.blobs = {}
         for path, data in files.items():
             if path.startswith("packs/"):
-                self._read_pack(bytes.fromhex(path.rpartition("/")[2]), data)
-        pieces = json.loads(body)["generations"][generation]["manifest"]
+                with contextlib.suppress(*DAMAGE):
+                    self._read_pack(bytes.fromhex(path.rpartition("/")[2]), data)
+        root = max(roots, key=lambda each: each["sequence"])
+        pieces = root["generations"][generation]["manifest"]
         _, tables = msgpack.unpackb(b"".join(self.blobs[bytes.fromhex(each)] for each in pieces))
         self.tables = dict(tables)
 
+    def _read_root(self, data, passphrase):
+        lines = data.splitlines(keepends=True)
+        checksum = lines.pop(3).split()[1]
+        _check(checksum.decode() == blake3(b"".join(lines)).hexdigest())
+        assert lines[:2] == [b"garage-lite backup\n", b"format 2\n"]
+        if lines[2] == b"encryption none\n":
+            return json.loads(lines[3])
+        _, _, passes, kib, salt, key = lines[2].decode().split()
+        cost = int(passes), int(kib) * 1024
+        derived = argon2id.kdf(32, passphrase.encode(), bytes.fromhex(salt), *cost)
+        master = SecretBox(derived).decrypt(bytes.fromhex(key))
+        root_key, self.pack_key, self.name_key = (
+            blake3(word, key=master).digest() for word in (b"root", b"content", b"names")
+        )
+        return json.loads(SecretBox(root_key).decrypt(base64.b64decode(lines[3])))
+
     def _read_pack(self, name, data):
+        """This gives up at the first damage. Another pack may have the remaining blobs."""
         if self.pack_key:
             box, boxes = SecretBox(self.pack_key), range(0, len(data), 65_552)
             data = b"".join(
@@ -47,12 +67,13 @@ class Reader:
                 for number, at in enumerate(boxes)
             )
         contents = data[-4 - int.from_bytes(data[-4:], "little") : -4]
-        assert blake3(contents, key=self.name_key).digest() == name
+        _check(blake3(contents, key=self.name_key).digest() == name)
         offset = 0
         for digest, length, compressed in struct.iter_unpack("<32sIB", contents[17:]):
             stored = data[offset : offset + length]
-            self.blobs[digest] = zstandard.decompress(stored) if compressed else stored
-            assert blake3(self.blobs[digest]).digest() == digest
+            content = zstandard.decompress(stored) if compressed else stored
+            _check(blake3(content).digest() == digest)
+            self.blobs[digest] = content
             offset += length
 
     def rows(self, table, prefix):

@@ -2,7 +2,10 @@
 
 import contextlib
 from collections import Counter
+from dataclasses import replace
 
+from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.repository.second_copies import need_twice
 from tests.services.backup.world import FOLDER
 
 
@@ -15,6 +18,16 @@ def pack_with(host, data, folder=FOLDER):
 def damage(host, data, folder=FOLDER):
     path = pack_with(host, data, folder)
     host.files.rot(path, host.read(path).index(data[:64]))
+
+
+async def fewest_metadata_copies(host, location):
+    """Return the number of intact copies that every metadata blob has at least."""
+    async with open_repository(host, replace(location, cache=None)) as repository:
+        blobs = repository.blobs
+        await blobs.check(lambda *_: None, everything=True)
+        await need_twice(blobs, repository.root.generations)
+        copies = "SELECT count(*) FROM blobs WHERE blobs.blob = needed_twice.blob"
+        return (await blobs.scratch.query(f"SELECT min(({copies})) FROM needed_twice"))[0][0]
 
 
 class Offsite:

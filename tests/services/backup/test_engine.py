@@ -44,7 +44,9 @@ PAST_DELETION = 700
 
 
 def packed_bytes(host):
-    return sum(map(len, host.contents(f"{FOLDER}/{pack.PACKS}").values()))
+    """Metadata counts once."""
+    files = host.contents(f"{FOLDER}/{pack.PACKS}").values()
+    return sum(len(f) / (1 + (pack.contents_at_end(f)[0] == pack.Kind.METADATA)) for f in files)
 
 
 def doctor(host):

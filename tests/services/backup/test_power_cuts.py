@@ -18,6 +18,7 @@ from garage_lite.services.backup.repository import keys, pack, prune
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line
+from tests.services.backup.packs import fewest_metadata_copies
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
@@ -67,6 +68,8 @@ async def restored_generations(host, location):
         other = host.new_machine()
         await other.restore(path=location, at_ms=generation.summary.made_ms)
         found.append(await other.objects())
+    if any(each.manifest for each in generations):
+        assert await fewest_metadata_copies(host, location) >= 2
     return found
 
 

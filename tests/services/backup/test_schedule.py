@@ -113,7 +113,8 @@ async def test_a_sample_alerts_missing_data_and_a_lost_generation_only_once(monk
         await node.put(a=content(1))
         await service.set_schedule(FRIEND, DAY, False, GENERATED)
         await run_all(service)
-        del box.stored[box.below("packs")[0]]
+        for path in box.below("packs"):  # That includes both copies of the metadata.
+            del box.stored[path]
         await asyncio.sleep(MINUTE)
         assert service.record.find(FRIEND).verification.is_sample
         assert "damaged" in service.observations()[0].error

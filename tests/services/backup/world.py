@@ -142,7 +142,7 @@ class SimHost(Host):
             statement = (
                 "SELECT kind, name, offset FROM blobs JOIN packs ON id = pack WHERE blob = ?"
             )
-            ((kind, name, offset),) = await repository.blobs.scratch.query(statement, blob)
+            (kind, name, offset), *_ = await repository.blobs.scratch.query(statement, blob)
         return f"{FOLDER}/{path_of(kind, name)}", offset
 
     async def pack_of(self, blob):

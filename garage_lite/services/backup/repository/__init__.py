@@ -10,7 +10,9 @@
     index       the cached list of files and blobs
     blobs       reads and adds blobs
     tables      stores tables of rows in blobs, as changes to the previous generation
+    second_copies  keeps each metadata blob in two packs
     prune       removes the blobs that no generation needs
+    prune_schedule decides when a backup is due for that
 
 The manual's page "Backup format" describes the bytes.
 """

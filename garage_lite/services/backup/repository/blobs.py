@@ -14,14 +14,12 @@ from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
     Callable,
-    Collection,
     Coroutine,
     Iterable,
     Iterator,
     Sequence,
 )
 from dataclasses import dataclass
-from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -309,22 +307,6 @@ class Blobs:
                 if found.stored is not None:
                     return found
         return Blob(blob, None)
-
-    async def good_copies(self, blobs: Iterable[bytes], excluded: Collection[bytes]) -> set[bytes]:
-        """Return those of the blobs that can be read from a pack whose name is not `excluded`."""
-
-        def places() -> list[Range]:
-            db, statement = self.scratch.db, f"{_PLACES} WHERE blob = ?"
-            rows = [row for blob in blobs for row in db.execute(statement, [blob])]
-            return [
-                each
-                for (name, kind), group in groupby(sorted(rows, key=itemgetter(0, 3)), _PACK)
-                if name not in excluded
-                for each in ranges_of(name, kind, (Entry(*row[2:]) for row in group))
-            ]
-
-        async with read_ahead(self.read_range, await self.scratch.run(places)) as batches:
-            return {blob.name async for batch in batches for blob in batch if blob.stored}
 
     async def read(self, blob: bytes) -> bytes:
         """Return a blob's content. Raises BackupDamaged."""

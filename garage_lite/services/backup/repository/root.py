@@ -117,6 +117,8 @@ class Root:
     retention: Retention
     generations: tuple[Generation, ...] = ()
     """Newest first."""
+    metadata_copies: int = 1
+    """In how many packs the metadata was stored. An older release drops this field."""
 
     def retained(self) -> Root:
         """Return the root without the generations that its policy does not keep."""
@@ -194,7 +196,8 @@ def _decode(body: bytes) -> Root | None:
             for each in found["generations"]
         )
         owner, retention = Owner(*found["owner"]), Retention(*found["retention"])
-        root = Root(found["id"], found["sequence"], owner, retention, generations)
+        copies = 2 if found.get("metadata_copies") == 2 else 1
+        root = Root(found["id"], found["sequence"], owner, retention, generations, copies)
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
     is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid

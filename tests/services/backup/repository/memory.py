@@ -87,12 +87,12 @@ class Memory:
         ):
             yield writer
 
-    async def add_pack(self, *contents):
+    async def add_pack(self, *contents, kind=Kind.DATA):
         """Write and index one pack, even if its blobs exist. Return its path."""
         before = self.below("packs")
         async with self.session() as writer:
             for content in contents:
-                await writer.add(Kind.DATA, *stored_form(content))
+                await writer.add(kind, *stored_form(content))
             await writer.write_index()
         (path,) = set(self.below("packs")) - set(before)
         return path

@@ -4,9 +4,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from garage_lite.services.backup.repository import prune as prune_module
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.pack import Kind
-from garage_lite.services.backup.repository.prune import SMALL_FILES_MAX, prune
+from garage_lite.services.backup.repository.prune import SMALL_FILES_MAX, prune, reclaim
+from garage_lite.services.backup.repository.second_copies import NEEDED_TWICE
 from tests.services.backup.repository.memory import Memory, ignore, name_of, noise, simulated
 
 A, B, C = noise(1, 70_000), noise(2, 70_000), noise(3, 70_000)
@@ -124,6 +127,78 @@ async def test_the_small_files_of_many_runs_are_merged(memory):
             await writer.write_index()
     await keep(memory, *contents)
     assert len(memory.stored) == 2 and await memory.readable(contents) == contents
+
+
+@simulated
+async def test_only_the_index_files_that_list_mostly_removed_packs_are_replaced(monkeypatch):
+    monkeypatch.setattr(prune_module, "_SMALL_BYTES", 1)
+    memory, files = Memory(), []
+    for numbers in (range(0, 9), range(9, 18)):
+        async with memory.session() as writer:
+            for number in numbers:
+                await writer.add(Kind.DATA, *stored_form(noise(number)))
+                await writer.add(Kind.DATA, *stored_form(noise(number)[1:]))
+                await writer.flush()
+            await writer.write_index()
+        files += set(memory.below("indexes")) - set(files)
+    await keep(memory, *(noise(number)[at:] for number in range(1, 11) for at in (0, 1)))
+    assert [each in memory.stored for each in files] == [True, False]
+    memory.reads = 0
+    async with memory.session():
+        assert memory.reads == 2
+
+
+async def keep_twice(memory, contents):
+    async with memory.session() as writer:
+        await writer.blobs.need(map(name_of, contents))
+        await writer.blobs.scratch.query(NEEDED_TWICE)
+        names = [(name_of(each),) for each in contents]
+        await writer.blobs.scratch.for_each("INSERT INTO needed_twice VALUES (?)", names)
+        await prune(writer)
+
+
+def copies(files, content):
+    return sum(content in data for data in files.values())
+
+
+@pytest.mark.parametrize("damaged", [None, 0, 1, 2])
+@simulated
+async def test_metadata_has_two_copies_in_every_state(damaged):
+    memory, (a, b, c, unused) = Memory(), map(noise, range(4))
+    layout = [(a, b, unused), (a, c, unused), (a, unused), (b, c, unused)]
+    paths = [await memory.add_pack(*each, kind=Kind.METADATA) for each in layout]
+    if damaged is not None:
+        memory.flip(paths[damaged], 0)
+    memory.states = []
+    await keep_twice(memory, [a, b, c])
+    assert min(copies(state, each) for state in memory.states for each in (a, b, c)) == 2
+    assert [copies(memory.stored, each) for each in (b, c, unused)] == [2, 2, 0]
+
+
+@simulated
+async def test_an_interrupted_rewrite_is_not_repeated():
+    memory = Memory()
+    await memory.add_pack(A, B)
+    await memory.add_pack(C, B)
+    memory.changes_left = 0
+    with pytest.raises(BackupFailed, match="response was lost"):
+        await keep(memory, A, C)
+    memory.changes_left, memory.written_bytes = None, 0
+    await keep(memory, A, C)
+    assert memory.written_bytes < 1000 and await memory.readable([A, B, C]) == [A, C]
+
+
+@pytest.mark.parametrize(("lacking", "left"), [(1, 1), (1002, 0), (3000, 2)])
+@simulated
+async def test_tolerated_unused_data_is_reclaimed_only_as_far_as_that_helps(lacking, left):
+    memory, unused = Memory(), [noise(4), noise(5)]
+    await memory.add_pack(A, unused[0])
+    await memory.add_pack(B, unused[1])
+    async with memory.session() as writer:
+        await writer.blobs.need(map(name_of, (A, B)))
+        await prune(writer)
+        await reclaim(writer, lacking)
+    assert len(await memory.readable([A, B, *unused])) == 2 + left
 
 
 NUMBERS = st.lists(st.integers(0, 5), min_size=1, max_size=4, unique=True)
