@@ -17,6 +17,7 @@ from garage_lite.cli.local.backup_location import (
     given_retention,
     location_of,
     time_ms,
+    waiting,
 )
 from garage_lite.cli.local.backup_output import print_generations, showing_progress
 from garage_lite.cli.local.backup_schedule import list_on_node, verify_on_node
@@ -237,7 +238,7 @@ def restore_backup(context: Context) -> int:
         may_leave_config=True,
     )
     partial, older = values["partial"], values["last_complete"]
-    location = asyncio.run(location_of(context, host, values["dest"]))
+    location = waiting(asyncio.run(location_of(context, host, values["dest"])))
     with showing_progress(host) as report:
         done = asyncio.run(
             restore(
@@ -256,14 +257,17 @@ def restore_backup(context: Context) -> int:
             f"Restored node {done.node[:16]} in {plan.metadata_dir}: {_contents(generation)}.",
             *plan.notes,
             *generation.problems,
+            *done.lacking,
             f"Start it with: {plan.start_command}",
         ]
     )
-    if done.missing_blocks or not generation.is_complete:
+    if not done.is_complete:
         sys.stdout.flush()
         print_warning(
             f"The node is incomplete (blocks missing: {done.missing_blocks})."
             " `garage-lite doctor` names the objects that are affected."
+            if done.missing_blocks or not done.lacking
+            else "The node is incomplete: it lacks what is listed above."
         )
         return 1
     return 0

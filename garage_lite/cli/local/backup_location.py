@@ -11,6 +11,7 @@ from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
@@ -18,7 +19,7 @@ from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
 from garage_lite.core.text.normalize import printable, trim
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.location import Location, is_remote, normal_address
+from garage_lite.services.backup.location import Location, Waiting, is_remote, normal_address
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.friends.codes import RecoveryCode, decode_recovery, looks_like_code
@@ -157,6 +158,18 @@ async def location_of(
     elif location.passphrase is not None and not location.encrypt:
         warn_unencrypted(address)
     return location
+
+
+def waiting(location: Location) -> Location:
+    """Have a command wait through the outages of a destination, and say so."""
+
+    def notify(cause: str) -> None:
+        ProgressLine().clear()
+        text = f"{cause}\nWaiting, and trying again until it is back. Ctrl-C stops this."
+        lines = text.split("\n") if cause else [f"{location.address} answers again."]
+        print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
+
+    return replace(location, waiting=Waiting(notify))
 
 
 def announce_wait(address: TcpAddress) -> None:

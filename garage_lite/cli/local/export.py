@@ -34,11 +34,13 @@ from garage_lite.services.export.manifest import Record, bucket_record
 from garage_lite.services.export.offline import OfflineSource
 from garage_lite.services.export.online import OnlineSource
 from garage_lite.services.export.paths import STATE_DIRECTORY
-from garage_lite.services.export.source import ExportFailed, ExportSource
+from garage_lite.services.export.source import NOT_SENT, ExportFailed, ExportSource
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
 
 _RENAMED_SHOWN_MAX: Final = 100
+_FAILED_SHOWN_MAX: Final = 100
+"""One damaged file of a backup may hold the rows of thousands of objects."""
 _PROGRESS_SECONDS: Final = 0.25
 _RESUME: Final = "The export is incomplete. Run the same command again to continue."
 
@@ -71,7 +73,8 @@ class _Output:
     def __init__(self) -> None:
         self.progress = ProgressLine()
         self.clear = self.progress.clear
-        self._renamed = 0
+        self._renamed = self.failed_in_backup = self.not_sent = 0
+        self.is_backup = False
 
     def line(self, text: str) -> None:
         """Print one line. Characters that the terminal would act on or cannot show are escaped."""
@@ -84,7 +87,12 @@ class _Output:
         status = record.get("status")
         if record["type"] == "damage":
             self.line(f"Damage: {record['reason']}")
+        elif status == "failed" and record["reason"] == NOT_SENT:
+            self.not_sent += 1
         elif status == "failed":
+            self.failed_in_backup += self.is_backup
+            if self.failed_in_backup > _FAILED_SHOWN_MAX:
+                return
             version = "" if record["current"] else f" (version {record['versionId']})"
             self.line(f"Not exported: {record['key']}{version}: {record['reason']}")
         elif status == "exported" and is_renamed(record):
@@ -106,7 +114,12 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
         except OSError as error:
             raise CommandFailed(f"cannot write to {path}: {error.strerror}") from error
         exporter = Exporter(
-            source, folder, output.record, all_versions=all_versions, customer_keys=keys
+            source,
+            folder,
+            output.record,
+            all_versions=all_versions,
+            customer_keys=keys,
+            prefetch=getattr(source, "prefetch", None),
         )
         expected = None if all_versions else source.bucket.objects
         stack.callback(asyncio.create_task(_show_progress(exporter, expected, output)).cancel)
@@ -183,7 +196,7 @@ async def _open_source(
 async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
-    from garage_lite.cli.local.backup_location import location_of, time_ms
+    from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
     from garage_lite.services.backup.export_source import backup_source
     from garage_lite.services.backup.generations import choose, shown_time
     from garage_lite.services.backup.host import Host
@@ -195,7 +208,8 @@ async def _open_backup(
         raise CommandFailed("--from-backup cannot be combined with options that name a node")
     at_ms, given = time_ms(values["to"]), values["cluster_key_file"]
     keys = ClusterKeys() if given is None else (await in_thread(_named_keys, given)).keys
-    location = await location_of(context, host, values["from_backup"])
+    location = waiting(await location_of(context, host, values["from_backup"]))
+    output.is_backup = True
     if location.is_folder:
         await in_thread(_check_outside, values["dir"], [location.address], "the backup")
     repository = await stack.enter_async_context(open_repository(host, location))
@@ -282,7 +296,12 @@ def _print_totals(totals: Totals, path: str, output: _Output) -> None:
         (totals.deleted, "Deleted from the bucket during the export"),
         (totals.kept, "Files of an earlier run that are not part of this export and were kept"),
         (totals.uncertain, "Exported, but damage may hide a newer version or a deletion"),
-        (totals.failed, "Not exported"),
+        (output.not_sent, "Not sent yet by the first backup (see the manifest)"),
+        (totals.failed - output.not_sent, "Not exported"),
+        (
+            max(0, output.failed_in_backup - _FAILED_SHOWN_MAX),
+            "Of these, named only in the manifest",
+        ),
     ):
         if count:
             output.line(f"{text}: {count}")

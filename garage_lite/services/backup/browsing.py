@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from typing import Final
 
 from garage_lite.core.ids import BucketId
@@ -16,11 +16,19 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
-from garage_lite.services.backup.export_source import WHERE, CopiedRows, open_rows
+from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.services.backup.copied_rows import CopiedRows
+from garage_lite.services.backup.export_source import WHERE, BackupExportSource, open_rows
 from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.tables import Chunk, Row, read_chunk
+from garage_lite.services.backup.repository.tables import Chunk, Row
+from garage_lite.services.backup.salvage import (
+    LostRows,
+    chunks_between,
+    is_checkpoint,
+    readable_chunk,
+)
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, bucket_names, find_bucket
 
@@ -39,6 +47,10 @@ class Page:
     objects: list[tuple[bytes, ObjectVersion]] = field(default_factory=list)
     next: bytes | None = None
     """The `start` of the next page, if there may be one."""
+    damage: list[str] = field(default_factory=list)
+    """The key ranges on this page whose rows can't be read."""
+    not_sent: set[bytes] = field(default_factory=set)
+    """The objects whose data an unfinished first backup had not sent."""
 
 
 async def list_buckets(repository: Repository, generation: Generation) -> dict[BucketId, list[str]]:
@@ -62,11 +74,31 @@ async def list_folder(
     """List a bucket as S3 does with the delimiter "/". Raises ExportFailed or GarageLiteError."""
     async with open_rows(repository, generation) as rows:
         page = Page(await in_thread(find_bucket, rows, name, WHERE))
-        next_row: NextRow = partial(in_thread, _first_row, rows)
-        if isinstance(rows, CopiedRows):
-            next_row = _ChunkCursor(repository.blobs, rows.chunks(Table.OBJECT)).first_row
-        await _fill(page, next_row, prefix, start)
+        if not isinstance(rows, CopiedRows):
+            await _fill(page, partial(in_thread, _first_row, rows), prefix, start)
+            return page
+        end = after_prefix(rowkeys.in_bucket(Table.OBJECT, page.bucket) + rowkeys.escape(prefix))
+        cursor = _ChunkCursor(repository.blobs, rows.chunks(Table.OBJECT), end)
+        await _fill(page, cursor.first_row, prefix, start)
+        page.damage = [text for e in cursor.lost if (text := e.describe_objects(page.bucket))]
+        if is_checkpoint(generation):
+            await _find_not_sent(repository, generation, rows, page)
     return page
+
+
+async def _find_not_sent(
+    repository: Repository, generation: Generation, rows: CopiedRows, page: Page
+) -> None:
+    def row(name: bytes, version: ObjectVersion) -> Row:
+        prefix = rowkeys.object_prefix(page.bucket, name)
+        return rowkeys.object_row(prefix, version.timestamp), version.encode()
+
+    await rows.add([row(*each) for each in page.objects])
+    await rows.copy_data()
+    source = await in_thread(
+        BackupExportSource, repository, generation, rows, page.bucket, ClusterKeys(), b""
+    )
+    page.not_sent = {name for name, version in page.objects if not await source.is_sent(version)}
 
 
 async def _fill(page: Page, next_row: NextRow, prefix: bytes, start: bytes) -> None:
@@ -103,17 +135,20 @@ def _first_row(rows: Rows, position: bytes) -> Row | None:
 class _ChunkCursor:
     """Reads only the chunks that a listing stops in, each once."""
 
-    def __init__(self, blobs: Blobs, chunks: Sequence[Chunk]) -> None:
-        self._blobs, self._chunks = blobs, chunks
+    def __init__(self, blobs: Blobs, chunks: Sequence[Chunk], end: bytes) -> None:
+        self._blobs, self._chunks, self._end = blobs, chunks, end
+        self.lost: list[LostRows] = []
         self._at = -1
         self._rows: list[Row] = []
 
     async def first_row(self, position: bytes) -> Row | None:
         """The positions must not decrease."""
-        low = bisect_right(self._chunks, position, key=attrgetter("first")) - 1
-        for at in range(max(low, self._at, 0), len(self._chunks)):
+        wanted = chunks_between(self._chunks, position, self._end)
+        for at in range(max(wanted.start, self._at), wanted.stop):
             if at != self._at:
-                self._at, self._rows = at, await read_chunk(self._blobs, self._chunks[at])
+                self._at = at
+                self._rows, lost = await readable_chunk(self._blobs, self._chunks, at)
+                self.lost += [lost] if lost else []
             if (found := bisect_left(self._rows, position, key=itemgetter(0))) < len(self._rows):
                 return self._rows[found]
         return None

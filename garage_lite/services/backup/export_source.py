@@ -1,123 +1,81 @@
-"""The export source that reads one generation of a backup. It needs no node.
-
-The rows of an object lie in different chunks of the backup, in the order of random ids. The
-bucket's rows are therefore first copied to a temporary database.
-"""
+"""The export source that reads one generation of a backup. It needs no node."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from typing import Final
 
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.block.format import plain_content
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.disk.lsm.salvage import Gap, ReadableRows
+from garage_lite.core.disk.lsm.salvage import ReadableRows
+from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId
+from garage_lite.core.limits import BACKUP_BLOCK_BYTES
+from garage_lite.core.model import rowkeys
+from garage_lite.core.model.block_lists import decode_page
 from garage_lite.core.model.guests import is_guest_bucket
-from garage_lite.core.model.rowkeys import (
-    KEY_END,
-    Table,
-    after_prefix,
-    escape,
-    in_bucket,
-    table_of,
-    timestamp_of,
-)
+from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.rowkeys import KEY_END, Table, after_prefix, escape, in_bucket
+from garage_lite.core.ports import Buffer
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.services.backup.copied_rows import CopiedRows
 from garage_lite.services.backup.format1 import extract_metadata
 from garage_lite.services.backup.generations import settings_of
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.opening import Repository
+from garage_lite.services.backup.planned_reads import REQUESTS_MAX, read_together
 from garage_lite.services.backup.repository.backend import BackupDamaged
-from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.scratch import Scratch, open_scratch
-from garage_lite.services.backup.repository.tables import Chunk, Manifest, read_manifest, scan
+from garage_lite.services.backup.repository.scratch import open_scratch
+from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.salvage import is_checkpoint
 from garage_lite.services.backup.settings import saved_files
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, StoredSource, find_bucket
-from garage_lite.services.export.source import ExportFailed, Unreadable
+from garage_lite.services.export.source import (
+    Content,
+    Entry,
+    ExportFailed,
+    NotSent,
+    Unreadable,
+    prefetched_bytes,
+)
 
-_FEW_ROWS: Final = 8
-"""For up to this many versions, only their own rows are copied instead of the whole bucket's."""
-_BATCH_ROWS: Final = 256
 WHERE: Final = "in this backup"
-
-
-class CopiedRows:
-    """`Rows` in a database. An external value reads as empty; see `blob_of`."""
-
-    losses: Sequence[str] = ()
-    notes: Sequence[str] = ()
-
-    def __init__(self, scratch: Scratch, blobs: Blobs, manifest: Manifest) -> None:
-        """While no rows are being copied, one thread at a time may call the blocking methods."""
-        self._scratch, self._db = scratch, scratch.db
-        self._blobs, self._manifest = blobs, manifest
-
-    def chunks(self, table: int) -> Sequence[Chunk]:
-        return self._manifest.tables.get(table, ())
-
-    async def copy(self, prefix: bytes) -> None:
-        """Copy the rows whose keys start with `prefix`."""
-        await self._scratch.query(
-            "CREATE TABLE IF NOT EXISTS rows (key PRIMARY KEY, value, blob) WITHOUT ROWID"
-        )
-        batches = scan(self._blobs, self.chunks(table_of(prefix)), prefix, after_prefix(prefix))
-        async with contextlib.aclosing(batches):
-            async for rows in batches:
-                await self._scratch.for_each(
-                    "INSERT OR REPLACE INTO rows VALUES (?, ?, ?)",
-                    ((k, v, None) if isinstance(v, bytes) else (k, b"", v[0]) for k, v in rows),
-                )
-
-    async def copy_objects(self, bucket: BucketId, listed: bytes) -> None:
-        """Copy the object rows that start with `listed`, and the rows that lead to their data."""
-        await self.copy(listed)
-        few = await self._rows_in(Table.OBJECT, _FEW_ROWS + 1)
-        ids = [b""] if len(few) > _FEW_ROWS else [timestamp_of(key).id for key, _ in few]
-        for table in (Table.INLINE, Table.PART_LIST):
-            for each in ids:
-                await self.copy(in_bucket(table, bucket) + each)
-        if await self._rows_in(Table.PART_LIST, 1):  # Each part has an id of its own.
-            ids = [b""]
-        for each in ids:
-            await self.copy(in_bucket(Table.PAGE, bucket) + each)
-
-    async def _rows_in(self, table: Table, most: int) -> list[tuple[bytes, bytes]]:
-        statement = "SELECT key, value FROM rows WHERE key >= ? AND key < ? LIMIT ?"
-        return await self._scratch.query(statement, bytes((table,)), bytes((table + 1,)), most)
-
-    def _field(self, name: str, key: bytes) -> bytes | None:
-        found = self._db.execute(f"SELECT {name} FROM rows WHERE key = ?", [key]).fetchone()
-        return found[0] if found else None
-
-    def get(self, key: bytes) -> bytes | None:
-        return self._field("value", key)
-
-    def blob_of(self, key: bytes) -> bytes | None:
-        return self._field("blob", key)
-
-    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[list[bytes], list[bytes]]]:
-        statement = "SELECT key, value FROM rows WHERE key >= ? AND key < ? ORDER BY key LIMIT ?"
-        while rows := self._db.execute(statement, (start, end, _BATCH_ROWS)).fetchall():
-            yield [key for key, _ in rows], [value for _, value in rows]
-            start = rows[-1][0] + b"\0"
-
-    def gaps(self, start: bytes, end: bytes) -> list[Gap]:
-        return []
+UNFINISHED: Final = "The first backup has not finished, so some objects had not been sent yet."
 
 
 class BackupExportSource(StoredSource[tuple[BlockHash]]):
     def __init__(
-        self, repository: Repository, rows: Rows, bucket: BucketId, keys: ClusterKeys, listed: bytes
+        self,
+        repository: Repository,
+        generation: Generation,
+        rows: Rows,
+        bucket: BucketId,
+        keys: ClusterKeys,
+        listed: bytes,
     ) -> None:
         super().__init__(rows, bucket, keys, listed)
-        self._repository = repository
+        self._repository, self._is_checkpoint = repository, is_checkpoint(generation)
+        self._fetched: dict[bytes, bytes] = {}
+        self._readers = 0
+        self._lost = rows.lost if isinstance(rows, CopiedRows) else []
+        self.lost_objects = [text for e in self._lost if (text := e.describe_objects(bucket))]
+        """The key ranges whose rows can't be read."""
+        self.bucket.damage += self.lost_objects
+
+    def may_be_outdated(self, entry: Entry) -> bool:
+        prefix = rowkeys.object_prefix(self.bucket.id, entry.key)
+        row = rowkeys.object_row(prefix, entry.version.timestamp)
+        return any(e.may_hide_newer(row) for e in self._lost) or super().may_be_outdated(entry)
 
     def _locate(self, block: BlockHash) -> tuple[BlockHash]:
         return (block,)
@@ -126,8 +84,69 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         blob = self._rows.blob_of(row) if isinstance(self._rows, CopiedRows) else None
         return self._rows.get(row) if blob is None else (BlockHash(blob),)
 
+    def _blobs_of(self, version: ObjectVersion) -> Iterator[bytes]:
+        """This blocks. Damaged rows end it early, and reading the version reports them."""
+        with contextlib.suppress(StorageFailed):
+            if version.kind is VersionKind.INLINE:
+                place = self._inline(rowkeys.inline_row(self.bucket.id, version.id))
+                yield from place if isinstance(place, tuple) else ()
+            elif version.size:
+                for data, _ in self._parts(version):
+                    start = rowkeys.pages_prefix(self.bucket.id, data)
+                    for _, pages in self._rows.scan(start, after_prefix(start)):
+                        yield from (
+                            b.hash for page in filter(None, pages) for b in decode_page(page)
+                        )
+
+    async def is_sent(self, version: ObjectVersion) -> bool:
+        """Return False if the generation is a checkpoint that lacks some of a version's data."""
+        if not self._is_checkpoint:
+            return True
+        blobs = self._repository.blobs
+        async with self._reading_rows:
+            return await blobs.scratch.run(lambda: all(map(blobs.has, self._blobs_of(version))))
+
+    async def prefetch(self, entries: Sequence[Entry]) -> None:
+        """Implements `Prefetch`."""
+        self._fetched = {}
+        small = [each.version for each in entries if prefetched_bytes(each.version)]
+        async with self._reading_rows:
+            names = await in_thread(lambda: [b for each in small for b in self._blobs_of(each)])
+        self._fetched = await read_together(self._repository.blobs, names)
+
+    async def read(self, entry: Entry, newest: bool, key: CustomerKey | None) -> Content:
+        if not await self.is_sent(entry.version):
+            raise NotSent
+        return await super().read(entry, newest, key)
+
+    async def _chunks(
+        self, version: ObjectVersion, key: CustomerKey | None
+    ) -> AsyncGenerator[Buffer, None]:
+        """The objects that are being read share BACKUP_BLOCK_BYTES for their next blocks."""
+        pieces, tasks, largest = self._pieces(version, key), deque[asyncio.Task[Buffer]](), 0
+        self._readers += 1
+        try:
+            while True:
+                share = BACKUP_BLOCK_BYTES // self._readers // largest if largest else 1
+                while len(tasks) < min(max(share, 1), REQUESTS_MAX):
+                    if (piece := await self._next(pieces)) is None:
+                        break
+                    tasks.append(asyncio.create_task(self._content(*piece)))
+                if not tasks:
+                    return
+                content = await tasks.popleft()
+                largest = max(largest, len(content))
+                yield content
+        except StorageFailed as error:
+            raise Unreadable(error.message) from error
+        finally:
+            self._readers -= 1
+            await cancel_and_wait(*tasks)
+
     async def _read_block(self, place: tuple[BlockHash]) -> bytes:
         repository, (block,) = self._repository, place
+        if (content := self._fetched.get(block)) is not None:
+            return content
         if (content := (await repository.blobs.find(block)).content) is not None:
             return content
         if (stored := await repository.read_block(block)) is None:
@@ -145,8 +164,7 @@ async def open_rows(repository: Repository, generation: Generation) -> AsyncIter
         manifest = await read_manifest(repository.blobs, generation.manifest)
         scratch = await stack.enter_async_context(open_scratch())
         rows = CopiedRows(scratch, repository.blobs, manifest)
-        for table in (Table.BUCKET, Table.ALIAS):
-            await rows.copy(bytes((table,)))
+        await rows.copy_catalog()
         yield rows
 
 
@@ -158,19 +176,25 @@ async def backup_source(
     keys: ClusterKeys,
     prefix: bytes = b"",
     is_one_key: bool = False,
+    after: bytes | None = None,
 ) -> AsyncIterator[BackupExportSource]:
     """Provide the objects of a bucket whose keys start with `prefix`, or are equal to it.
 
-    The backup's cluster keys are added to `keys`. Raises ExportFailed or GarageLiteError.
+    Those up to the key `after` may be left out. The backup's cluster keys are added to `keys`.
+    Raises ExportFailed or GarageLiteError.
     """
     async with contextlib.AsyncExitStack() as stack:
         try:
-            saved = saved_files(await settings_of(repository, generation))
             rows = await stack.enter_async_context(open_rows(repository, generation))
             bucket = await in_thread(find_bucket, rows, name, WHERE)
             listed = in_bucket(Table.OBJECT, bucket) + escape(prefix) + KEY_END * is_one_key
             if isinstance(rows, CopiedRows):
-                await rows.copy_objects(bucket, listed)
+                start = listed if after is None else rowkeys.object_prefix(bucket, after)
+                await rows.copy(start, after_prefix(listed))
+                await rows.copy_data()
+                saved = saved_files(rows.manifest.settings)
+            else:
+                saved = saved_files(await settings_of(repository, generation))
         except BackupDamaged as error:
             raise ExportFailed(
                 f"this generation of the backup is damaged: {error.message}. Choose an earlier one"
@@ -178,11 +202,17 @@ async def backup_source(
             ) from error
         if CLUSTER_KEYS_NAME in saved:
             keys.add(decode_key_file(saved[CLUSTER_KEYS_NAME], "the backup").keys.secrets())
-        source = await in_thread(BackupExportSource, repository, rows, bucket, keys, listed)
+        source = await in_thread(
+            BackupExportSource, repository, generation, rows, bucket, keys, listed
+        )
         facts = source.bucket
         if facts.settings is not None and is_guest_bucket(facts.settings):
             raise ExportFailed(f"{name} holds a friend's backup, which backups leave out.")
-        facts.damage += [f"The backup is incomplete. {each}." for each in generation.problems[:1]]
+        if is_checkpoint(generation):
+            await repository.blobs.confirm_index()
+            facts.warnings.append(UNFINISHED)
+        else:
+            facts.damage += [f"The backup is incomplete. {e}." for e in generation.problems[:1]]
         yield source
 
 

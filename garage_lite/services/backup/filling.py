@@ -3,12 +3,15 @@
 A generation of format 1 has the files of a metadata store, which are copied. For the others a new
 store is filled. It then gets the id and the sequence number that the node's store had at the time
 of the backup, so that destinations and former peers recognize it, and see that it went back.
+
+Once the store has all rows that other rows are derived from, an interrupted restore keeps it. The
+next attempt then adds only the small objects and the blocks that it lacks.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -16,6 +19,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_index import INDEX_TABLES, decode_location, location_row
 from garage_lite.core.block.refcount import block_refs_prefix, slice_of_references
 from garage_lite.core.cluster.agreed_time import STATE_NAME as RUNNING_TIME
+from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
 from garage_lite.core.cluster.timestamps import BOUND_ROW
@@ -51,7 +55,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.store.keyring.records import PREFIX as KEY_PREFIX
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
-from garage_lite.services.backup.contents import LOCAL_TABLES, TABLES
+from garage_lite.services.backup.contents import LOCAL_TABLES
 from garage_lite.services.backup.derived import DerivedRows
 from garage_lite.services.backup.destination import Plan
 from garage_lite.services.backup.format1 import extract_metadata
@@ -60,8 +64,12 @@ from garage_lite.services.backup.history import RESTORED_STATE, restored_state
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.reading import needed_blobs
+from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.tables import read_manifest, scan
+from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.restore_report import RestoreReport, check_restored
+from garage_lite.services.backup.salvage import readable_chunks
+from garage_lite.services.backup.survey import RESTORE_ORDER, RowSelection, Survey
 
 _BATCH_BLOCKS: Final = 256
 """How many blocks share one sync of the packs and one WAL record."""
@@ -93,6 +101,7 @@ class Filling:
         plan: Plan,
         report: Callable[[Progress], None],
         log_file_bytes: int,
+        found: Survey,
     ) -> None:
         self._host, self._repository, self._generation = host, repository, generation
         self._plan, self._report, self._log_file_bytes = plan, report, log_file_bytes
@@ -101,11 +110,18 @@ class Filling:
         self._done = self._size = 0
         self.missing_blocks = self.missing_values = 0
         self.first_missing: bytes | None = None
+        self._found, self.lacking = found, RestoreReport(host.files, plan.metadata_dir)
+        self._is_kept = False
 
-    async def run(self) -> None:
-        """Fill the node. What the backup lacks is counted and left out."""
+    async def run(self, is_kept: bool, keep: Callable[[], Awaitable[None]]) -> None:
+        """Fill the node. What the backup lacks is counted, named in `lacking`, and left out.
+
+        `is_kept` says that the store is that of an earlier attempt, which had called `keep`.
+        """
+        self._is_kept = is_kept
         host, generation = self._host, self._generation
         self._progress()
+        await self._repository.run(self.lacking.add_lost_rows, self._found.describe_lost())
         await self._blobs.need_nothing()
         if generation.format1 is not None:
             await extract_metadata(self._repository, generation, host.files, self._directory)
@@ -118,11 +134,16 @@ class Filling:
             if generation.format1 is None:
                 await self._write_rows(store, replica)
             await self._mark_keys_saved(store)
-            if generation.members:
+            if generation.members or any(table_of(e.first) == Table.NODE for e in self._found.lost):
+                await self._commit(store, {LAYOUT_ROW: None})
                 await self._start_cluster(replica, state)
             if self._repository.location.is_compromised:
                 await self._end_offsite_backups(state)
             async with self._open_blocks(store, replica, state) as blocks:
+                if generation.format1 is None:
+                    await keep()
+                    await self._write_external_values(store, replica, Table.INLINE)
+                    await self._need_from("listed")
                 is_resumed = await self._skip_present(store)
                 await self._copy_blocks(blocks, store)
             # An interrupted restore of another generation may have left blocks that nothing needs.
@@ -130,11 +151,21 @@ class Filling:
                 await state.set(BLOCKS_LOST, b"\x01")
             if is_same_node:
                 await store.flush()
+        await self._name_unreadable()
         if is_same_node:
             await self._take_old_position(store.position[0])
         async with self._open_store() as store:
             restored = restored_state(generation, host.entropy.token(8))
             await self._commit(store, {state_row(RESTORED_STATE): restored})
+
+    async def _name_unreadable(self) -> None:
+        found, run, lacking = self._found, self._repository.run, self.lacking
+        if found.lost or found.unsent or self.first_missing or self._generation.lost_blocks:
+            corrections = await run(check_restored, self._host, self._directory, lacking)
+            async with self._open_store() as store:
+                await self._commit(store, corrections)
+                await store.flush()
+        await run(lambda: lacking.flush(sync=True))
 
     @contextlib.asynccontextmanager
     async def _open_store(self) -> AsyncIterator[MetadataStore]:
@@ -163,17 +194,23 @@ class Filling:
     # --- rows
 
     async def _write_rows(self, store: MetadataStore, replica: Replica) -> None:
-        """Write all rows, and leave their blocks as the needed blobs."""
+        """Write all rows but the inline data that is stored apart, and list their blobs."""
         blobs, scratch = self._blobs, self._blobs.scratch
         manifest = await read_manifest(blobs, self._generation.manifest)
         derived = DerivedRows(replica.latest, self._host.clock.now_ms())
+        await scratch.query("CREATE TABLE external (blob, key)")
         await scratch.query(
-            "CREATE TABLE external (blob, key, PRIMARY KEY (blob, key)) WITHOUT ROWID"
+            "CREATE TABLE unwritten (blob, key, PRIMARY KEY (blob, key)) WITHOUT ROWID"
         )
         await scratch.query("CREATE TABLE listed (blob)")
-        for table in TABLES:
-            async with contextlib.aclosing(scan(blobs, manifest.tables.get(table, ()))) as batches:
-                async for rows in batches:
+        selection = RowSelection(blobs, self._found, self.lacking)
+        for table in RESTORE_ORDER:
+            batches = readable_chunks(blobs, manifest.tables.get(table, ()))
+            async with contextlib.aclosing(batches):
+                async for readable, lost in batches:
+                    if lost and not any(each.first == lost.first for each in self._found.lost):
+                        raise BackupDamaged(lost.cause)
+                    rows = await selection.select(readable)
                     if self._generation.members:
                         rows = [row for row in rows if is_for_new_cluster(row[0])]
                     whole = [(key, value) for key, value in rows if isinstance(value, bytes)]
@@ -182,11 +219,12 @@ class Filling:
                         [(value[0], key) for key, value in rows if not isinstance(value, bytes)],
                     )
                     completed, blocks = derived.complete(whole)
-                    await self._commit(store, completed)
+                    # The node's own state is changed by options, which may differ this time.
+                    if not self._is_kept or table == Table.NODE:
+                        await self._commit(store, completed)
                     await scratch.for_each("INSERT INTO listed VALUES (?)", zip(blocks))
                     self._progress()
-        await self._write_external_values(store, derived)
-        await self._need_from("listed")
+        await self._write_external_values(store, replica, Table.K2V_ITEM)
         # A single node takes no timestamp from its rows, because it has issued them all.
         bound = int.from_bytes(store.get(BOUND_ROW) or b"", "big")
         made_us = self._generation.summary.made_ms * 1000 if self._generation.members else 0
@@ -198,11 +236,25 @@ class Filling:
         statement = f"INSERT OR IGNORE INTO needed (blob) SELECT blob FROM {table} ORDER BY blob"
         await self._blobs.scratch.query(statement)
 
-    async def _write_external_values(self, store: MetadataStore, derived: DerivedRows) -> None:
-        await self._need_from("external")
+    async def _write_external_values(
+        self, store: MetadataStore, replica: Replica, table: Table
+    ) -> None:
+        """Write those of a table's values that the store lacks."""
+        derived, scratch = (
+            DerivedRows(replica.latest, self._host.clock.now_ms()),
+            self._blobs.scratch,
+        )
+        await scratch.query("DELETE FROM unwritten")
+        statement = "SELECT blob, key FROM external WHERE key >= ? AND key < ?"
+        async for users in scratch.batches(statement, bytes((table,)), bytes((table + 1,))):
+            lacking = [row for row in users if not self._is_kept or store.get(row[1]) is None]
+            await scratch.for_each("INSERT INTO unwritten VALUES (?, ?)", lacking)
+        await self._need_from("unwritten")
         async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
             async for batch in batches:
                 found = {blob.name: blob for blob in batch}
+                self._done += len(batch)
+                self._size += sum(blob.stored.size for blob in batch if blob.stored)
                 async for users in self._users_of(list(found)):
                     rows, size = [], 0
                     for name, key in users:
@@ -222,7 +274,7 @@ class Filling:
         for at in range(0, len(names), _BATCH_BLOCKS):
             some = names[at : at + _BATCH_BLOCKS]
             statement = (
-                f"SELECT blob, key FROM external WHERE blob IN ({','.join('?' * len(some))})"
+                f"SELECT blob, key FROM unwritten WHERE blob IN ({','.join('?' * len(some))})"
             )
             async for users in self._blobs.scratch.batches(statement, *some):
                 yield users
@@ -289,9 +341,8 @@ class Filling:
     ) -> AsyncIterator[PackedBlocks]:
         """Attach the data directories to the restored metadata."""
         host, directories = self._host, self._plan.data_dirs
-        for table in INDEX_TABLES:  # they describe the packs of the node that was backed up
-            start = local_row(table, b"")
-            await store.drop_range(start, after_prefix(start))
+        if not self._is_kept:  # they describe the packs of the node that was backed up
+            await _drop_pack_index(store)
         named = BlockOptions(node=(state.get("owner") or b"").hex())
         await forget_directories(state)
         # A node accepts a read-only directory only if it has been writable before.
@@ -301,10 +352,18 @@ class Filling:
         )
         await forget_placement(state)
         index = PackIndex(replica, host.clock)
-        blocks = await PackedBlocks.open(
-            Disks(host.files, host.clock), directories, state, index, host.entropy, named
-        )
+
+        def open_blocks() -> Awaitable[PackedBlocks]:
+            disks = Disks(host.files, host.clock)
+            return PackedBlocks.open(disks, directories, state, index, host.entropy, named)
+
+        blocks = await open_blocks()
         try:
+            if {pack for pack, _ in index.states()} - await blocks.rescan.all_packs():
+                await blocks.close()  # Files were removed since the earlier attempt.
+                await _drop_pack_index(store)
+                index = PackIndex(replica, host.clock)
+                blocks = await open_blocks()
             async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
                 self._progress()
             await blocks.enable_packs()
@@ -318,13 +377,11 @@ class Filling:
         start, has_any = location_row(b""), False
         for keys, values in store.scan(start, after_prefix(start)):
             has_any = has_any or bool(keys)
-            good = [
-                (rest_of(key),)
-                for key, value in zip(keys, values, strict=True)
-                if not decode_location(value).quarantined
-            ]
-            await self._blobs.scratch.for_each("DELETE FROM needed WHERE blob = ?", good)
+            places = zip(keys, map(decode_location, values), strict=True)
+            good = {rest_of(key): at.length for key, at in places if not at.quarantined}
+            await self._blobs.scratch.for_each("DELETE FROM needed WHERE blob = ?", zip(good))
             self._done += len(good)
+            self._size += sum(good.values())
         return has_any
 
     async def _copy_blocks(self, blocks: PackedBlocks, store: MetadataStore) -> None:
@@ -356,6 +413,12 @@ class Filling:
                     self.first_missing = self.first_missing or bad
                 for at in range(0, len(good), _BATCH_BLOCKS):
                     yield good[at : at + _BATCH_BLOCKS]
+
+
+async def _drop_pack_index(store: MetadataStore) -> None:
+    for table in INDEX_TABLES:
+        start = local_row(table, b"")
+        await store.drop_range(start, after_prefix(start))
 
 
 def _by_upload(

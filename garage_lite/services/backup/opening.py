@@ -16,6 +16,7 @@ from garage_lite.services.backup import format1, roots
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import paced
+from garage_lite.services.backup.backends.waiting import WaitingBackend
 from garage_lite.services.backup.damage_note import remove_note, write_note
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
@@ -68,6 +69,8 @@ class _Destination:
         self.s3 = s3
         self.folder = backend if isinstance(backend, FolderBackend) else None
         self.backend = paced(backend, location, host.clock)
+        if location.waiting is not None:
+            self.backend = WaitingBackend(self.backend, location.waiting)
         self.copies: dict[str, bytes | None] = {}
         self._unwrap = functools.lru_cache(2)(self._derive_keys)
 

@@ -1,11 +1,13 @@
 """Restores an empty, stopped node from a backup.
 
-The destination and the backup are checked before anything changes. A folder is read in full for
-that. An off-site backup is only checked for missing files, so that it is downloaded once.
+The destination and the backup are checked before anything changes. A small folder is read in full
+for that. Of any other backup, only the metadata is read and missing files are looked for, so that
+its data is read once.
 
 The first change is the file RESTORE_MARKER in the metadata directory, and its removal is the last.
 A node refuses to start while it exists, and a restore that finds it may replace whatever an earlier
-attempt has left. It keeps the blocks of that attempt.
+attempt has left. It keeps the blocks of that attempt, and its store if the marker has a line for
+the same contents.
 """
 
 from __future__ import annotations
@@ -17,6 +19,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from blake3 import blake3
+
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.disk.block.directories import is_unused
@@ -25,12 +29,11 @@ from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.high_water import forget_marks
 from garage_lite.core.disk.losses import LOSSES_NAME, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, examine
-from garage_lite.core.disk.lsm.recovery import SNAPSHOTS
+from garage_lite.core.disk.lsm.recovery import MANIFEST, SNAPSHOTS
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.errors import DataDirError, GarageLiteError
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import SECRETS_NAME, Progress
-from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
 from garage_lite.core.model.rowkeys import Table
@@ -41,7 +44,6 @@ from garage_lite.services.backup.filling import Filling
 from garage_lite.services.backup.generations import (
     DataMissing,
     choose,
-    need_generations,
     settings_of,
 )
 from garage_lite.services.backup.history import saved_losses
@@ -57,9 +59,10 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.restore_report import REPORT_NAME
 from garage_lite.services.backup.secret_file import with_confirmed
-from garage_lite.services.backup.verify import Damage, check_generation
+from garage_lite.services.backup.survey import Survey, survey
+from garage_lite.services.backup.verify import check_generation
 from garage_lite.units import format_size
 
 __all__ = ["DataMissing", "Restored", "restore"]
@@ -72,6 +75,8 @@ _USER_TABLES: Final = (
     Table.OBJECT,
     Table.BLOCK_REF,
 )
+READ_FIRST_BYTES_MAX: Final = 64 * MIB
+_CONTENTS: Final = b"contents "
 _PARTIAL: Final = "Pass --partial to restore everything else."
 
 
@@ -83,6 +88,12 @@ class Restored:
     plan: Plan
     missing_blocks: int
     """Blocks and small values that the node had lost or that are damaged in the backup."""
+    lacking: list[str]
+    """What could not be restored, in a bounded number of lines."""
+
+    @property
+    def is_complete(self) -> bool:
+        return self.generation.is_complete and not (self.missing_blocks or self.lacking)
 
 
 async def restore(
@@ -98,7 +109,7 @@ async def restore(
 ) -> Restored:
     """Restore a generation. On return the node is durable and may be started.
 
-    `partial` accepts a backup that lacks blocks. See `choose` for the choice of the generation.
+    `partial` accepts a backup that lacks data. See `choose` for the choice of the generation.
     Raises GarageLiteError.
     """
     async with open_repository(host, location) as repository, threads(1) as (run, locks):
@@ -115,16 +126,17 @@ async def restore(
                 plan.files[secrets] = with_confirmed(content, location.passphrase)
             target = _Target(host, plan, destination, locks)
             await run(target.check, generation, location)
-            await _check_backup(repository, generation, report, partial)
+            found = await _check_backup(repository, generation, report, partial, target.is_resumed)
             await run(target.check, generation, location)
         except BackupDamaged as error:
             raise _unusable(repository, error.message) from error
         except OSError as error:
             raise _interrupted(error, has_begun=False) from error
-        filling = Filling(host, repository, generation, plan, report, log_file_bytes)
+        filling = Filling(host, repository, generation, plan, report, log_file_bytes, found)
         try:
-            await run(target.begin)
-            await filling.run()
+            contents = _contents_id(generation, found)
+            is_kept = await run(target.begin, contents)
+            await filling.run(is_kept, lambda: run(target.keep_store, contents))
             missing = filling.missing_blocks + filling.missing_values
             if generation.format1 is not None:  # Its list of blocks leaves out the lost ones.
                 missing += generation.lost_blocks
@@ -135,21 +147,15 @@ async def restore(
                     f" {missing}). The node will not start until a restore has finished.",
                     _PARTIAL,
                 )
-            for loss in _losses(generation, filling.missing_values, host.clock.now_ms()):
+            lost = filling.lacking.losses(filling.missing_values, host.clock.now_ms())
+            for loss in (*saved_losses(generation), *lost):
                 await run(record_loss, host.files, plan.metadata_dir, loss)
             await run(target.finish)
         except DataMissing:
             raise
         except (OSError, GarageLiteError) as error:
             raise _interrupted(error, await run(host.files.exists, target.marker)) from error
-    return Restored(plan.node.hex(), generation, plan, missing)
-
-
-def _losses(generation: Generation, missing_values: int, now_ms: int) -> list[Loss]:
-    """Return the losses of the restored node, except missing blocks, which it finds by itself."""
-    detail = f"small objects or K2V items that were damaged in the backup: {missing_values}"
-    lost = [Loss(LossKind.ROWS_LOST, now_ms, (detail,), is_final=True)] if missing_values else []
-    return [*saved_losses(generation), *lost]
+    return Restored(plan.node.hex(), generation, plan, missing, filling.lacking.summary())
 
 
 async def _check_backup(
@@ -157,37 +163,39 @@ async def _check_backup(
     generation: Generation,
     report: Callable[[Progress], None],
     partial: bool,
-) -> None:
-    if repository.location.is_folder or generation.format1 is not None:
+    is_resumed: bool,
+) -> Survey:
+    """Return what is lost. Without `partial`, raise DataMissing for it. Raises BackupDamaged."""
+    report(Progress("verify"))
+    blobs, is_format1 = repository.blobs, generation.format1 is not None
+    blobs.keeps_metadata |= not repository.location.is_folder
+    found = Survey() if is_format1 else await survey(blobs, generation)
+    is_small = repository.location.is_folder and generation.size <= READ_FIRST_BYTES_MAX
+    if found.lost:
+        cause = f"a part of its metadata can't be read. {next(found.describe_lost()).rstrip('.')}"
+    elif not is_resumed and (is_format1 or (is_small and not partial)):
         damage = await check_generation(repository, generation, report)
-    else:
-        report(Progress("verify"))
-        damage = await _missing_files(repository, generation)
-    if damage.metadata:
-        raise _unusable(repository, damage.named[0])
-    if damage.blocks and not partial:
-        raise DataMissing(
-            f"The backup in {repository.location.address} is damaged: {damage.named[0]} (blocks"
-            f" affected: {damage.blocks}). Nothing was changed.",
-            _PARTIAL,
+        if damage.metadata:
+            raise BackupDamaged(damage.named[0])
+        cause = f"{damage.named[0]} (blocks affected: {damage.blocks})" if damage.blocks else ""
+    elif found.absent:
+        cause = (
+            f"{await blobs.describe_damage(found.first_absent)} (blocks affected: {found.absent})"
         )
+    else:
+        cause = ""
+    if cause and not partial:
+        address = repository.location.address
+        raise DataMissing(
+            f"The backup in {address} is damaged: {cause}. Nothing was changed.", _PARTIAL
+        )
+    return found
 
 
-async def _missing_files(repository: Repository, generation: Generation) -> Damage:
-    """Find the blobs of a generation that no file lists. Raises BackupDamaged for metadata."""
-    blobs, damage = repository.blobs, Damage()
-    await need_generations(repository, [generation])
-    tables = (await read_manifest(blobs, generation.manifest)).tables.values()
-    metadata = {blob for chunks in tables for each in chunks for blob in (each.base, each.changes)}
-    async for absent in blobs.absent():
-        for (blob,) in absent:
-            if blob in metadata:
-                raise BackupDamaged(await blobs.describe_damage(blob))
-        if not damage.blocks:
-            damage.name(await blobs.describe_damage(absent[0][0]))
-        damage.blocks += len(absent)
-    damage.blocks = max(0, damage.blocks - generation.lost_blocks)
-    return damage
+def _contents_id(generation: Generation, found: Survey) -> str:
+    """Two attempts with the same id write the same rows."""
+    lost = [each.first.hex() + each.cause for each in found.lost]
+    return blake3(json.dumps([generation.manifest, lost, found.unsent]).encode()).hexdigest()
 
 
 def _unusable(repository: Repository, cause: str) -> BackupFailed:
@@ -226,6 +234,7 @@ class _Target:
         if plan.appliance not in (None, plan.metadata_dir):
             self._unlocked.append(str(plan.appliance))
         self._user: User | None = None
+        self.is_resumed = False
 
     def _lock(self, directory: str) -> None:
         try:
@@ -271,6 +280,7 @@ class _Target:
                     f"The restore needs to write to {directory}, which this user can't. Run it as"
                     " root, or restore to another place with --into. Nothing was changed."
                 )
+        self.is_resumed = earlier is not None
         if earlier is None:
             self._check_space(generation)
 
@@ -317,25 +327,37 @@ class _Target:
             self._host.give(path, self._user, recursive=False)
             path = parent_of(path)
 
-    def begin(self) -> None:
-        """Mark the node as being restored, and remove its empty or partly restored store."""
+    def keep_store(self, contents: str) -> None:
+        """Let a later attempt with the same contents continue with the present store."""
+        marker = (read_whole(self._files, self.marker, MIB) or b"") + _contents_line(contents)
+        replace_whole(self._files, self._plan.metadata_dir, RESTORE_MARKER, marker)
+
+    def begin(self, contents: str) -> bool:
+        """Mark the node as being restored. Return whether its store is kept, or else remove it.
+
+        Until `keep_store`, the next attempt removes it, in case it is what makes this one fail.
+        """
         files, plan = self._files, self._plan
         for directory in list(self._unlocked):
             self._make_directory(directory)
             self._lock(directory)
         earlier = read_whole(files, self.marker, MIB) or b""
         lines = {*earlier.splitlines(keepends=True), *map(_marker_line, self._data_paths)}
+        is_kept = _contents_line(contents) in lines and files.exists(f"{self.metalog}/{MANIFEST}")
+        lines = {line for line in lines if not line.startswith(_CONTENTS)}
         replace_whole(files, plan.metadata_dir, RESTORE_MARKER, b"".join(sorted(lines)))
         self._make_directory(self.metalog)
-        if files.exists(f"{plan.metadata_dir}/{LOSSES_NAME}"):  # they were another store's
-            files.remove(f"{plan.metadata_dir}/{LOSSES_NAME}")
+        for name in (LOSSES_NAME, REPORT_NAME):  # they were another store's
+            if files.exists(f"{plan.metadata_dir}/{name}"):
+                files.remove(f"{plan.metadata_dir}/{name}")
         forget_marks(files, [plan.metadata_dir, *self._data_paths])
         for name in own_names(files, self.metalog):
-            if not name.endswith("/"):
+            if not (name.endswith("/") or is_kept):
                 files.remove(f"{self.metalog}/{name}")
         for path in self._data_paths:
             self._make_directory(path)
             replace_whole(files, path, MARKER_NAME, b"")
+        return is_kept
 
     def finish(self) -> None:
         """Write the settings, give everything to its user, and allow the node to start."""
@@ -374,6 +396,10 @@ def _is_unused_store(host: Host, directory: str) -> bool:
             return False
         scans = (rows.scan(bytes((table,)), bytes((table + 1,))) for table in _USER_TABLES)
         return not any(keys for batches in scans for keys, _ in batches)
+
+
+def _contents_line(contents: str) -> bytes:
+    return _CONTENTS + contents.encode() + b"\n"
 
 
 def _marker_line(path: str) -> bytes:

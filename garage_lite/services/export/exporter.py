@@ -15,6 +15,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import asdict, dataclass
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.limits import KIB
@@ -30,16 +31,21 @@ from garage_lite.services.export.manifest import (
 )
 from garage_lite.services.export.paths import key_text, map_key
 from garage_lite.services.export.source import (
+    PREFETCH_BYTES,
+    PREFETCH_OBJECTS,
     Content,
     DamagedEntry,
     Entry,
     ExportSource,
+    Prefetch,
     Unreadable,
     entries,
+    prefetched_bytes,
     with_prefixes,
 )
 
 T = TypeVar("T")
+Work = Callable[[], Coroutine[Any, Any, list[Outcome]]]
 
 PENDING_MAX: Final = 64
 """Maximum number of objects that are being read or are waiting for their commit."""
@@ -94,6 +100,7 @@ class Exporter:
         *,
         all_versions: bool = False,
         customer_keys: Mapping[str, CustomerKey] | None = None,
+        prefetch: Prefetch | None = None,
     ) -> None:
         """`report` receives each record once it is durable. `customer_keys` are keyed by MD5."""
         self._source = source
@@ -106,6 +113,9 @@ class Exporter:
         self._small_reads = asyncio.Semaphore(SMALL_READS_MAX)
         self._large_reads = asyncio.Semaphore(LARGE_READS_MAX)
         self._pending: deque[asyncio.Task[list[Outcome]]] = deque()
+        self._prefetch = prefetch
+        self._batch: list[tuple[Work, Entry | None]] = []
+        self._batch_bytes = 0
         self._previous = folder.previous()
         self._upcoming: deque[Record] = deque()
         self._previous_ended = False
@@ -128,15 +138,18 @@ class Exporter:
         async for entry in with_prefixes(entries(self._source)):
             if isinstance(entry, DamagedEntry):
                 damaged_key = entry.key
-                await self._start(_damaged(entry))
+                await self._add(partial(_damaged, entry))
             elif self._all_versions or (entry.current and entry.version.has_data):
                 uncertain = entry.key == damaged_key or self._source.may_be_outdated(entry)
                 record = object_record(entry)
                 earlier = await self._earlier_records(position(record))
-                await self._start(self._export(entry, record, earlier, uncertain))
+                is_new = all(each["timestamp"] != record["timestamp"] for each in earlier)
+                work = partial(self._export, entry, record, earlier, uncertain)
+                await self._add(work, entry if is_new else None)
             else:
                 self.totals.omitted += entry.version.has_data
         await self._earlier_records(None)
+        await self._start_batch()
         while self._pending:
             await self._commit_ready()
 
@@ -154,7 +167,25 @@ class Exporter:
             if position(record) == at:
                 found.append(record)
             else:
-                await self._start(self._carry_over(record))
+                await self._add(partial(self._carry_over, record))
+
+    async def _add(self, work: Work, needed: Entry | None = None) -> None:
+        """`needed` is the version that the work is expected to read."""
+        if self._prefetch is None:
+            return await self._start(work())
+        self._batch.append((work, needed))
+        self._batch_bytes += prefetched_bytes(needed.version) if needed else 0
+        if len(self._batch) >= PREFETCH_OBJECTS or self._batch_bytes >= PREFETCH_BYTES:
+            await self._start_batch()
+
+    async def _start_batch(self) -> None:
+        batch, self._batch, self._batch_bytes = self._batch, [], 0
+        if self._prefetch is not None and batch:
+            while self._pending:
+                await self._commit_ready()
+            await self._prefetch([needed for _, needed in batch if needed])
+        for work, _ in batch:
+            await self._start(work())
 
     async def _start(self, work: Coroutine[Any, Any, list[Outcome]]) -> None:
         self._pending.append(asyncio.create_task(work))

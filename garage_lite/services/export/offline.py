@@ -158,11 +158,13 @@ class StoredSource(Generic[P], ABC):
         pieces = self._pieces(version, key)
         try:
             while (piece := await self._next(pieces)) is not None:
-                place, cipher, offset = piece
-                content = place if isinstance(place, bytes) else await self._read_block(place)
-                yield await in_thread(cipher.decrypt, content, offset) if cipher else content
+                yield await self._content(*piece)
         except StorageFailed as error:
             raise Unreadable(error.message) from error
+
+    async def _content(self, place: bytes | P, cipher: SseCipher | None, offset: int) -> Buffer:
+        content = place if isinstance(place, bytes) else await self._read_block(place)
+        return await in_thread(cipher.decrypt, content, offset) if cipher else content
 
     def _pieces(
         self, version: ObjectVersion, key: ContentKey | None

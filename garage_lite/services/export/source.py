@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import object_name_of, timestamp_of
@@ -17,6 +18,10 @@ from garage_lite.core.store.objects.sse_c import CustomerKey
 
 LOOKAHEAD_MAX: Final = 1000
 """Maximum number of entries searched for a key that makes an earlier key a directory."""
+PREFETCH_OBJECTS: Final = 1024
+PREFETCH_BYTES: Final = 4 * MIB
+"""A batch for `Prefetch` ends at either of these."""
+NOT_SENT: Final = "the first backup had not sent it yet"
 
 
 class ExportFailed(Exception):
@@ -25,6 +30,13 @@ class ExportFailed(Exception):
 
 class Unreadable(Exception):
     """One object cannot be exported. The export continues with the others."""
+
+
+class NotSent(Unreadable):
+    """An unfinished first backup lists the object, but does not have all of its data."""
+
+    def __init__(self) -> None:
+        super().__init__(NOT_SENT)
 
 
 @dataclass
@@ -60,6 +72,15 @@ class Content(NamedTuple):
     version: ObjectVersion
     chunks: AsyncIterator[Buffer]
     """Must be read to its end, unless the source is closed next. May raise Unreadable."""
+
+
+Prefetch = Callable[[Sequence[Entry]], Awaitable[None]]
+"""Reads the small ones of the objects that are needed next, and forgets the previous batch."""
+
+
+def prefetched_bytes(version: ObjectVersion) -> int:
+    """Return the memory that a version takes in a batch. A large one is not read ahead."""
+    return version.size if version.size <= 256 * KIB else 0
 
 
 class ExportSource(Protocol):

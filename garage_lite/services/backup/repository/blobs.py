@@ -176,7 +176,7 @@ class Blobs:
         self.has = self.index.has
         """This runs in the scratch database's thread."""
         self.is_index_damaged = False
-        self._keeps_metadata = cache.path is not None
+        self.keeps_metadata = cache.path is not None
         self._is_listed, self._is_audited = False, cache.is_new
         self._confirming = asyncio.Lock()
 
@@ -185,7 +185,7 @@ class Blobs:
     async def load(self, *, to_write: bool, trust_cache: bool) -> None:
         await self.scratch.run(self.index.create)
         await self.scratch.query("CREATE TABLE needed (blob PRIMARY KEY, position) WITHOUT ROWID")
-        self._keeps_metadata |= to_write
+        self.keeps_metadata |= to_write
         if not trust_cache or await self.cache.get(_LOADED) is None:
             await self._refresh(to_write)
 
@@ -316,11 +316,11 @@ class Blobs:
         return content
 
     async def cached_metadata(self, blob: bytes) -> StoredBlock | None:
-        value = await self.cache.get_metadata(blob) if self._keeps_metadata else None
+        value = await self.cache.get_metadata(blob) if self.keeps_metadata else None
         return StoredBlock(bool(value[0]), [value[1:]]) if value else None
 
     async def cache_metadata(self, blob: bytes, stored: StoredBlock) -> None:
-        if self._keeps_metadata:
+        if self.keeps_metadata:
             value = b"".join([bytes((stored.compressed,)), *stored.buffers])
             await self.cache.put_metadata(blob, value)
 
