@@ -10,13 +10,16 @@ _DESTINATION: Final = Positional(
 _FORCE: Final = flag(
     "--force", "Use a folder that was on another disk before, or a backup that went back in time"
 )
+BANDWIDTH: Final = value_option(
+    "--bandwidth", "LIMIT", 'Bytes a second, for example 2M or "500K 08:00-23:00"'
+)
 _SETTINGS: Final = (
     flag("--encrypt", "Encrypt a new backup; one that is not in a folder always is"),
     value_option("--keep-last", "N", "Keep the N newest generations [3]"),
     value_option("--keep-daily", "N", "Keep one generation for each of N days [7]"),
     value_option("--keep-weekly", "N", "Keep one generation for each of N weeks [4]"),
     value_option("--keep-monthly", "N", "Keep one generation for each of N months [12]"),
-    value_option("--bandwidth", "LIMIT", 'Bytes a second, for example 2M or "500K 08:00-23:00"'),
+    BANDWIDTH,
 )
 
 COMMANDS: Final = (
@@ -39,6 +42,7 @@ COMMANDS: Final = (
         "backup verify",
         "Check every file of a backup",
         _DESTINATION,
+        BANDWIDTH,
         run="local.backup:verify_backup",
     ),
     command(
@@ -53,6 +57,7 @@ COMMANDS: Final = (
         value_option("--owner", "USER", "As root: the user who will run the node"),
         flag("--partial", "Restore even if some blocks are missing or damaged"),
         flag("--last-complete", "If the newest backup is incomplete, use the last complete one"),
+        BANDWIDTH,
         run="local.backup:restore_backup",
     ),
     command(

@@ -3,6 +3,7 @@
 from typing import Final
 
 from garage_lite.cli.grammar.arguments import ALL_NODES, ON_NODE, YES
+from garage_lite.cli.grammar.backup import BANDWIDTH
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
 _FOLLOW: Final = flag("--follow", "Show progress until it finishes", "-f")
@@ -82,6 +83,7 @@ COMMANDS: Final = (
         value_option("--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects"),
         value_option("--from-backup", "DEST", "Read this backup instead of a node", kind="file"),
         value_option("--to", "TIME", "Use the newest generation at or before this time"),
+        BANDWIDTH,
         run="local.export:export",
     ),
 )

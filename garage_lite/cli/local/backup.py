@@ -49,7 +49,6 @@ from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.scheduled import changed_retention
 from garage_lite.services.backup.source import BackupSource, stopped_node
 from garage_lite.services.backup.verify import verify
-from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
@@ -110,13 +109,12 @@ async def _create(
 ) -> tuple[Location, Created, list[str]]:
     """Also return the node's directories, if they are known to be on this machine."""
     values, changes = context.values, given_retention(context)
-    bandwidth = normal_bandwidth(values["bandwidth"]) if values["bandwidth"] else ""
     retention = changed_retention(None, changes)
     location = await location_of(
         context, host, values["dest"], encrypt=values["encrypt"], may_be_new=True
     )
     caches = None if context.flags.rpc_host else command_caches(host, context.config)
-    location = replace(location, bandwidth=bandwidth, cache=caches)
+    location = replace(location, cache=caches)
     old = None
     if changes:
         with contextlib.suppress(NoBackup):
@@ -195,6 +193,11 @@ def list_generations(context: Context) -> None:
 
 def verify_backup(context: Context) -> None:
     if _is_at_friend(context):
+        if context.values["bandwidth"] is not None:
+            raise CommandFailed(
+                "The node verifies a friend's box within the limit of its schedule. Set that with"
+                " `garage-lite backup schedule --bandwidth`."
+            )
         asyncio.run(with_node(verify_on_node, context))
         return
     host = Host()

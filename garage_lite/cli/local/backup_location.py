@@ -23,6 +23,7 @@ from garage_lite.services.backup.location import Location, Waiting, is_remote, n
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.friends.codes import RecoveryCode, decode_recovery, looks_like_code
+from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
@@ -126,10 +127,11 @@ async def location_of(
     It prompts only for a backup that is encrypted. With `may_be_new`, it generates and shows the
     passphrase of an encrypted backup that does not exist yet, unless the environment has one.
     """
+    bandwidth = normal_bandwidth(given) if (given := context.values.get("bandwidth")) else ""
     if looks_like_code(text):
         if may_be_new:
             raise CommandFailed("A friend's code is no destination. See `garage-lite friend add`.")
-        return await _recovered(context, host, decode_recovery(text))
+        return replace(await _recovered(context, host, decode_recovery(text)), bandwidth=bandwidth)
     address = address_of(text)
     if address.startswith(FRIEND_PREFIX):
         raise CommandFailed(
@@ -146,6 +148,7 @@ async def location_of(
         encrypt=encrypt or not address.startswith("/"),
         credentials=credentials,
         region=given_region(context, address),
+        bandwidth=bandwidth,
     )
     if (is_encrypted := await _is_encrypted(host, location)) is None:
         if may_be_new and location.encrypt and location.passphrase is None:

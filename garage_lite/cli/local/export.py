@@ -154,6 +154,8 @@ async def _open_source(
 ) -> ExportSource:
     """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
     values, name = context.values, context.values["bucket"]
+    if values["from_backup"] is None and values["bandwidth"] is not None:
+        raise CommandFailed("--bandwidth needs --from-backup")
     if values["from_backup"] is not None:
         return await _open_backup(context, stack, output)
     if values["to"] is not None:

@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import importlib
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final
 
+from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import FRIEND_PREFIX, BackupRecord, BackupSchedule, FailedRun
 from garage_lite.node import Node
@@ -49,6 +51,8 @@ class Destinations:
         self.offsite_limits: Sequence[Limit] = ()
         """The node's own bandwidth limits."""
         self.caches = node_caches(host, node)
+        self._read_buckets: defaultdict[str | int, TokenBucket] = defaultdict(TokenBucket)
+        """By the address of a scheduled destination, or by the index in `offsite_limits`."""
         self.disks = FolderDisks(node.disks)
         self.disks.keep_only(self.addresses())
         self._recording = asyncio.Lock()
@@ -112,6 +116,7 @@ class Destinations:
         secrets = secrets or self.secrets.of(address)
         if address.startswith(FRIEND_PREFIX) and self.connect_friend is not None:
             connect = self.connect_friend(address.removeprefix(FRIEND_PREFIX))
+        limits, buckets = () if schedule.is_folder else self.offsite_limits, self._read_buckets
         return Location(
             address,
             passphrase=secrets.passphrase,
@@ -120,7 +125,9 @@ class Destinations:
             region=schedule.region,
             bandwidth=schedule.bandwidth,
             connect=connect,
-            limits=() if schedule.is_folder else self.offsite_limits,
+            limits=limits,
+            read_limits=[(rate, buckets[index]) for index, (rate, _) in enumerate(limits)],
+            read_bucket=buckets[address] if self.record.find(address) else None,
             on=self.disks.of(address),
             cache=self.caches,
         )

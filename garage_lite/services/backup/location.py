@@ -16,6 +16,7 @@ from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 
 if TYPE_CHECKING:
+    from garage_lite.core.block.pacing import TokenBucket
     from garage_lite.core.disk.monitor import Disk
     from garage_lite.core.ports import Files
     from garage_lite.services.backup.caches import Caches
@@ -65,11 +66,17 @@ class Location:
     """The access key ID and the secret for an S3 address, and a temporary key's session token."""
     region: str | None = None
     bandwidth: str = ""
-    """The limit for writing, as for a mirror: "2M", or "2M 08:00-23:00"."""
+    """The limit for each direction, as for a mirror: "2M", or "2M 08:00-23:00"."""
     connect: Callable[[], AbstractAsyncContextManager[Backend]] | None = None
     """Opens the backend of a friend's box."""
     limits: Sequence[Limit] = ()
     """Further limits for writing, which the backup shares with other traffic of the node."""
+    read_limits: Sequence[Limit] = ()
+    """The same for reading."""
+    read_bucket: TokenBucket | None = field(default=None, repr=False, compare=False)
+    """Lets the jobs that read one destination share `bandwidth`."""
+    is_interactive: bool = False
+    """Whether a person waits for the response, so that its first reads go before others."""
     is_compromised: bool = False
     """Whether an intruder may have the secrets of the node that made the backup."""
     on: FolderDisk | None = field(default=None, repr=False, compare=False)

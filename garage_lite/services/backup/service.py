@@ -136,7 +136,7 @@ class BackupService(Destinations):
     @contextlib.asynccontextmanager
     async def browsing(self, address: str) -> AsyncIterator[Location]:
         """Read a little from a scheduled destination, beside its jobs. Raises InvalidArgument."""
-        yield await self.location(address)
+        yield replace(await self.location(address), is_interactive=True)
 
     @contextlib.asynccontextmanager
     async def restoring(self, address: str) -> AsyncIterator[tuple[Location, Report]]:

@@ -87,6 +87,7 @@ def test_bad_input_is_explained(usb, tmp_path):
         ("nothing", tmp_path / "out", (), "no bucket nothing was found in this backup"),
         ("files", tmp_path / "out", ("--offline",), "cannot be combined"),
         ("files", usb / "backup/out", (), "is inside the backup"),
+        ("files", tmp_path / "out", ("--bandwidth", "1K"), "at least 10K"),
     ):
         done = export(bucket, target, usb / "backup", *words)
         assert done.returncode == 1 and message in done.stderr
