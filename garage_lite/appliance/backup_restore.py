@@ -28,6 +28,8 @@ from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.settings import CONFIG_NAME
+from garage_lite.services.backup.time_left import Meter
+from garage_lite.system import SystemClock
 from garage_lite.web.console.auth.account import ACCOUNT_NAME
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.machine import (
@@ -41,6 +43,10 @@ from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 log = logging.getLogger(__name__)
 
 RESTORED_NAME: Final = f"{CONFIG_NAME}.restored"
+
+
+def _now_s() -> float:
+    return SystemClock().monotonic_us() / 1e6
 
 
 class BackupRestore:
@@ -61,8 +67,12 @@ class BackupRestore:
         self._directory = console.account.directory
         self._restored = f"{self._directory}/{RESTORED_NAME}"
         self._task: asyncio.Task[None] | None = None
-        self.progress: Progress | None = None
+        self._meter: Meter | None = None
         self.failure: RestoreFailure | None = None
+
+    @property
+    def progress(self) -> Progress | None:
+        return None if self._meter is None else self._meter.at(_now_s())
 
     async def find(self, disk: str = "") -> list[FoundBackup]:
         return await self._search.find(disk)
@@ -82,7 +92,7 @@ class BackupRestore:
 
     def start(self, plan: RestorePlan) -> None:
         if self.progress is None:
-            self.progress, self.failure = Progress("verify"), None
+            self._meter, self.failure = Meter(Progress("verify")), None
             self._task = asyncio.create_task(self._run(plan))
 
     async def stop(self) -> None:
@@ -114,7 +124,7 @@ class BackupRestore:
             log.exception("The restore failed")
             self.failure = RestoreFailure(f"An internal error occurred: {error!r}")
         finally:
-            self.progress = None
+            self._meter = None
         if self.failure is not None:
             log.error("The restore failed: %s", self.failure.message)
 
@@ -123,7 +133,8 @@ class BackupRestore:
         from garage_lite.services.backup.restore import restore
 
         def report(progress: Progress) -> None:
-            self.progress = progress
+            assert self._meter is not None
+            self._meter.update(progress, _now_s())
 
         if await asyncio.to_thread(self._files.exists, f"{self._directory}/{CONFIG_NAME}"):
             raise Conflict("A node has been set up on this machine in the meantime.")

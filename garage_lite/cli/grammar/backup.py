@@ -105,6 +105,18 @@ COMMANDS: Final = (
         run="local.backup_schedule:run_now",
     ),
     command(
+        "backup pause",
+        "Pause the scheduled runs, checks and file restores",
+        Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
+        run="local.backup_schedule:pause",
+    ),
+    command(
+        "backup resume",
+        "Continue what was paused",
+        Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
+        run="local.backup_schedule:resume",
+    ),
+    command(
         "backup status",
         "Show the schedule and the last backup",
         fails_if="a backup failed or is overdue",

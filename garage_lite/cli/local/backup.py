@@ -41,7 +41,7 @@ from garage_lite.services.backup.listing import generations_json
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.opening import NoBackup, describe
-from garage_lite.services.backup.remote import running_node
+from garage_lite.services.backup.remote import running_node, sparing_readers
 from garage_lite.services.backup.repository.backend import DestinationFull
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import Generation, Root
@@ -129,12 +129,13 @@ async def _create(
                     " command has written. Restart it with this version, or its scheduled runs"
                     " into the same folder will fail."
                 )
+            target = sparing_readers(location, source)
             if prune_first:
-                await set_retention(host, location, source.claimant, retention)
+                await set_retention(host, target, source.claimant, retention)
             created = await create(
                 host,
                 source,
-                location,
+                target,
                 report,
                 force=values["force"],
                 check_all=values["verify"],

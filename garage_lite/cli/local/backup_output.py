@@ -12,6 +12,7 @@ from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal
 from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.time_left import Meter, amount_text
 from garage_lite.units import format_size
 
 LOG_SECONDS: Final = 10
@@ -29,30 +30,32 @@ _PHASES: Final = {
 
 def progress_text(progress: Progress) -> str:
     text = _PHASES.get(progress.phase, progress.phase)
-    if not progress.total:
-        return text
-    percent = 100 * progress.done // progress.total
-    return f"{text}: {percent}% ({progress.done} of {progress.total}, {format_size(progress.size)})"
+    if progress.percent is None:
+        return f"{text} ({amount})" if (amount := amount_text(progress)) else text
+    counts = f"{progress.done} of {progress.total}, " if progress.total else ""
+    return f"{text}: {progress.percent}% ({counts}{amount_text(progress) or format_size(0)})"
 
 
 @contextlib.contextmanager
-def showing_progress(host: Host) -> Iterator[Callable[[Progress], None]]:
+def showing_progress(host: Host, *, estimate: bool = True) -> Iterator[Callable[[Progress], None]]:
     """Update one line on a terminal. Elsewhere, print a line for each phase, for each tenth of it,
-    and every so often."""
+    and every so often. Without `estimate`, the reports already have the time left."""
     line, on_terminal = ProgressLine(), is_terminal(sys.stderr)
-    shown, due_us = ("", 0), 0
+    shown, due_us, meter = ("", 0), 0, Meter(Progress(""))
 
     def report(progress: Progress) -> None:
         nonlocal shown, due_us
         now_us = host.clock.monotonic_us()
-        step = progress.phase, 10 * progress.done // max(1, progress.total)
+        meter.update(progress, now_us / 1e6)
+        step = progress.phase, (progress.percent or 0) // 10
         if step == shown and now_us < due_us:
             return
         shown, due_us = step, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
+        text = progress_text(meter.at(now_us / 1e6) if estimate else progress)
         if on_terminal:
-            line.show(progress_text(progress))
+            line.show(text)
         else:
-            print(progress_text(progress), file=sys.stderr, flush=True)
+            print(text, file=sys.stderr, flush=True)
 
     try:
         yield report

@@ -26,6 +26,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
@@ -34,6 +35,7 @@ from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.units import format_size, parse_duration_ms
 
 Json = dict[str, Any]
+_REQUESTED: Final = {"StartBackup": "isRunRequested", "VerifyBackup": "isVerificationRequested"}
 _INTERVALS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d"}
 
 
@@ -135,11 +137,34 @@ async def run_now(context: Context, api: Api) -> int:
     return _exit_code(_of(found, address) or found)
 
 
+async def pause(context: Context, api: Api) -> None:
+    for address in await _set_paused(context, api, "PauseBackup"):
+        print(printable(f"Backups into {address} are paused."))
+    print("They stay paused, also after a restart, until `garage-lite backup resume`.")
+
+
+async def resume(context: Context, api: Api) -> None:
+    for address in await _set_paused(context, api, "ResumeBackup"):
+        print(printable(f"Backups into {address} continue."))
+
+
+async def _set_paused(context: Context, api: Api, operation: str) -> list[str]:
+    text = context.values["dest"]
+    request = None if text is None else {"destination": address_of(text)}
+    found = await api.call(operation, request, named=False)
+    return [each["destination"] for each in ([request] if request else found["destinations"])]
+
+
 async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json:
+    requested = _REQUESTED[operation]
+
     def is_running(status: Json) -> bool:
+        own = [e for e in status.get("destinations", ()) if address in (None, e["destination"])]
+        if all(requested in each for each in own) and own:  # An earlier release does not say.
+            return any(each[requested] and each["pausedAt"] is None for each in own)
         if address is None:
             return bool(status["isRunning"])
-        return (own := _of(status, address)) is not None and own["state"] != "idle"
+        return any(each["state"] != "idle" for each in own)
 
     def show(report: Callable[[Progress], None], status: Json) -> None:
         if progress := (_of(status, address) or status)["progress"]:
@@ -147,7 +172,10 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
 
     request = None if address is None else {"destination": address}
     first: Json = await api.call(operation, request, named=False)
-    with showing_progress(Host()) as report:
+    for each in first.get("destinations", ()):
+        if address is None and each.get("pausedAt"):
+            print_warning(f"{each['destination']} is left out, because it is paused.")
+    with showing_progress(Host(), estimate=False) as report:
         last: Json = await follow(
             first,
             is_running,
@@ -157,7 +185,7 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
             unreachable="{}. See `garage-lite backup status` when the node is back.",
         )
     for before in first.get("destinations", ()):
-        if address in (None, before["destination"]):
+        if address in (None, before["destination"]) and not before.get("pausedAt"):
             _check_not_canceled(operation, before, _of(last, before["destination"]))
     return last
 
@@ -167,6 +195,8 @@ def _check_not_canceled(operation: str, before: Json, after: Json | None) -> Non
     address = before["destination"]
     if after is None:
         raise CommandFailed(f"It was canceled, because {address} is no longer a destination.")
+    if after.get("pausedAt") and after[_REQUESTED[operation]]:
+        raise CommandFailed(f"{address} was paused. `garage-lite backup resume` continues the job.")
     is_awaited = operation == "VerifyBackup" and before["state"] != "idle"
     if is_awaited and after["lastVerification"] == before["lastVerification"]:
         raise CommandFailed("The verification was canceled.")
@@ -190,7 +220,9 @@ async def list_on_node(context: Context, api: Api) -> None:
 
 
 def _progress_of(shown: Json) -> Progress:
-    return Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
+    progress = Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
+    total, left = shown.get("totalBytes") or 0, shown.get("secondsLeft")
+    return progress._replace(total_size=total, seconds_left=left)
 
 
 async def status(context: Context, api: Api) -> int:
@@ -213,7 +245,8 @@ def _print_status(found: Json) -> None:
             for each in destinations
         ]
     else:
-        blocks = [_state_rows(found, planned, planned and planned["folder"])]
+        state = {**next(iter(destinations), {}), **found}
+        blocks = [_state_rows(state, planned, planned and planned["folder"])]
         blocks[0] += [row for each in destinations for row in _setting_rows(each)]
     if found["unavailableReason"] is not None:
         blocks[-1].append(("Unavailable:", found["unavailableReason"]))
@@ -233,10 +266,16 @@ def _state_rows(state: Json, planned: Json | None, address: str | None) -> list[
         totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
         place = good.get("folder", address)
         rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {place} ({totals})")
+    if good is None and progress and state.get("state") == "running":
+        rows[1] = (rows[1][0], "none; the first backup is in progress")
+    if paused := state.get("pausedAt"):
+        rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
+    if restore := state.get("restoreProgress"):
+        rows.append(("File restore:", progress_text(_progress_of(restore))))
     if progress or state.get("isRunning"):
         rows.append(("Running:", progress_text(_progress_of(progress)) if progress else "yes"))
     elif state.get("state") == "waiting":
-        rows.append(("Waiting:", "for its turn"))
+        rows.append(("Waiting:", "for another job"))
     if error is not None:
         rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
     if state["isOverdue"]:

@@ -26,6 +26,8 @@ INTERVAL_SECONDS_MIN: Final = 60
 INTERVAL_SECONDS_MAX: Final = 366 * 86_400
 RETRY_SECONDS: Final = 3600
 """Delay after a failed run, unless the interval is shorter."""
+PROGRESS_SECONDS: Final = 3600
+"""How often a long run records that it makes progress."""
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
 SAMPLE_SECONDS: Final = 86_400
@@ -142,6 +144,22 @@ class Progress(NamedTuple):
     """Bytes copied or read so far."""
     total_size: int = 0
     """What `size` is expected to be at the end of this phase, or 0 if that is unknown."""
+    seconds_left: int | None = None
+    """The estimate for this phase, if there is one. `time_left.py` adds it to a job's reports."""
+
+    @property
+    def percent(self) -> int | None:
+        """By bytes if their total is known, or else by blocks."""
+        done, total = (self.size, self.total_size) if self.total_size else (self.done, self.total)
+        return min(100, 100 * done // total) if total else None
+
+
+def rounded_time(seconds: int) -> tuple[int, str]:
+    """Return an estimate as a count of minutes, hours or days."""
+    for length, unit in ((86_400, "day"), (3600, "hour")):
+        if seconds >= 2 * length:
+            return round(seconds / length), unit
+    return -(-seconds // 60), "minute"
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,7 +235,9 @@ class BackupSchedule(NamedTuple):
     paused_ms: int | None = None
     """When the owner paused its jobs."""
     is_unfinished: bool = False
-    """Whether a run has copied data and has not ended yet, or was cut off."""
+    """Whether its last run was cut off, so that the next follows soon."""
+    progressed_ms: int | None = None
+    """When a long run was last seen copying, until it has ended."""
 
     @property
     def is_folder(self) -> bool:
@@ -234,7 +254,15 @@ class BackupSchedule(NamedTuple):
         rule = Schedule(self.interval_s, retry_first_s=RETRY_SECONDS)
         return last_ms is None or rule.due_ms(now_ms, last_ms, last_ms, failures) == now_ms
 
+    def is_progressing(self, now_ms: int) -> bool:
+        if self.progressed_ms is None or self.paused_ms is not None:
+            return False
+        return abs(now_ms - self.progressed_ms) <= 2000 * PROGRESS_SECONDS
+
     def is_overdue(self, now_ms: int) -> bool:
+        """A first backup is not overdue while it makes progress, however long it takes."""
+        if self.good_ms is None and self.is_progressing(now_ms):
+            return False
         allowed_s = self.interval_s + max(self.interval_s // 2, GRACE_SECONDS_MIN)
         return now_ms > (self.since_ms if self.good_ms is None else self.good_ms) + 1000 * allowed_s
 
@@ -347,7 +375,7 @@ class BackupRecord:
         made_ms, address, objects, size, left_out = backup
         record = self.changed(address, good_ms=made_ms, objects=objects, size=size, failure=None)
         record = record.changed(address, good_left_out=left_out, shortage=())
-        return replace(record, last_good=backup)
+        return replace(record.changed(address, is_unfinished=False), last_good=backup)
 
     def in_no_backup(self) -> set[bytes]:
         """Return the buckets that are left out somewhere, and that no destination both has and

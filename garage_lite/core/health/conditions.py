@@ -206,6 +206,8 @@ class HealthCondition:
             return "clock_went_back"
         if self.detail.get(TURNED_OFF):
             return "backup_off_at" if "path" in self.detail else "backup_off"
+        if self.kind is ConditionKind.BACKUP_OVERDUE and "because" in self.detail:
+            return f"backup_overdue_{self.detail['because']}"
         has_own_texts = self.kind in (ConditionKind.BACKUP_FAILED, ConditionKind.BACKUP_OVERDUE)
         is_named = has_own_texts and "destination" in self.detail
         return f"{self.kind.value}_at" if is_named else self.kind.value
@@ -277,6 +279,8 @@ class BackupObservation:
     is_overdue: bool = False
     is_unconfirmed: bool = False
     """Whether the owner has yet to type its generated passphrase back."""
+    overdue_because: str | None = None
+    """Either "paused", or "running" if a long run is making progress."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -546,9 +550,10 @@ def _backup_conditions(
     observed: Observations, name: dict[str, str], open_keys: Collection[str]
 ) -> Iterator[HealthCondition]:
     for at, backup in enumerate(observed.backups):
+        cause = {"because": backup.overdue_because} if backup.overdue_because else {}
         for kind, is_active, more in (
             (ConditionKind.BACKUP_FAILED, backup.error is not None, {"reason": backup.error}),
-            (ConditionKind.BACKUP_OVERDUE, backup.is_overdue, {}),
+            (ConditionKind.BACKUP_OVERDUE, backup.is_overdue, cause),
             (ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED, backup.is_unconfirmed, {}),
         ):
             if is_active:

@@ -170,6 +170,9 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("set_quota")
             yield RemedyAction("expire_old")
             yield RemedyAction("add_node")
+        case ConditionKind.BACKUP_OVERDUE if "because" in condition.detail:
+            is_paused = condition.detail["because"] == "paused"
+            yield RemedyAction("resume_backup" if is_paused else "follow_backup")
         case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
             is_folder = condition.detail.get("path", "/").startswith("/")
             yield RemedyAction("check_backup" if is_folder else "check_offsite_backup")

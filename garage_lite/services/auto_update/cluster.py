@@ -31,4 +31,4 @@ async def reason_to_wait(context: AdminContext, version: str | None) -> Wait | N
         statuses, errors = list(asked["success"].values()), list(asked["error"].values())
         if wait := wait_for_peers(statuses, errors, version):
             return wait
-    return Wait.BACKUP if context.backups and context.backups.is_running else None
+    return Wait.BACKUP if context.backups and context.backups.delays_update else None

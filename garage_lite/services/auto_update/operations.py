@@ -76,7 +76,7 @@ async def _status(context: AdminContext) -> dict[str, Any]:
         "releaseUrl": key.RELEASE_URL if finds_releases(console) else None,
         "updating": console.update_lock.locked() or is_on_trial,
         "uptimeSecs": (context.clock.monotonic_us() - context.started_us) // 1_000_000,
-        "backupRunning": context.backups is not None and context.backups.is_running,
+        "backupRunning": context.backups is not None and context.backups.delays_update,
         "failed": failed and {"version": failed[0], "why": failed[1]},
         "mode": "off",
         **dict.fromkeys(("checking", "requested"), False),

@@ -21,6 +21,7 @@ from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.folder_disks import FolderDisks
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
+from garage_lite.services.backup.readers import Readers
 from garage_lite.services.backup.repository.backend import Backend
 from garage_lite.services.backup.secret_file import SecretFile, Secrets
 
@@ -55,6 +56,7 @@ class Destinations:
         """By the address of a scheduled destination, or by the index in `offsite_limits`."""
         self.disks = FolderDisks(node.disks)
         self.disks.keep_only(self.addresses())
+        self._readers: dict[str, Readers] = {}
         self._recording = asyncio.Lock()
 
     # --- the record
@@ -89,6 +91,8 @@ class Destinations:
             await self.node.state.set_together(changed.rows())
             self.record = changed
             self.disks.keep_only(self.addresses())
+            known = self._readers.items()
+            self._readers = {a: each for a, each in known if changed.find(a) or not each.is_idle}
 
     async def note(self, change: Change) -> None:
         """Change the record. A node whose metadata takes no writes must still be backed up, so
@@ -111,6 +115,12 @@ class Destinations:
 
     # --- reaching a destination
 
+    def readers(self, address: str) -> Readers:
+        found = self._readers.get(address) or Readers(address)
+        if self.record.find(address) is not None:
+            self._readers[address] = found
+        return found
+
     def location_of(self, schedule: BackupSchedule, secrets: Secrets | None = None) -> Location:
         address, connect = schedule.address, None
         secrets = secrets or self.secrets.of(address)
@@ -130,6 +140,7 @@ class Destinations:
             read_bucket=buckets[address] if self.record.find(address) else None,
             on=self.disks.of(address),
             cache=self.caches,
+            readers=self.readers(address),
         )
 
     async def location(self, address: str) -> Location:

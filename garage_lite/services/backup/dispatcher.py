@@ -12,13 +12,15 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
-from garage_lite.services.backup.jobs import OpenSource
+from garage_lite.services.backup.jobs import OpenSource, Report
 from garage_lite.services.backup.priorities import Claim, Kind, plan
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.runner import Runner
+from garage_lite.services.backup.time_left import Meter
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.healing import Healer
@@ -37,6 +39,7 @@ class Dispatcher:
         """Those of former destinations, until their jobs have ended."""
         self._others: dict[Claim, asyncio.Event] = {}
         """The restores, healings and commands. The event is set once they are active."""
+        self._restores: dict[Claim, Meter] = {}
         self._wake = asyncio.Event()
         self._is_started = False
         self._healer: Healer | None = None
@@ -61,6 +64,10 @@ class Dispatcher:
             each.active is not None or each.state == "waiting"
             for each in (*self.runners(), *self._removed)
         )
+
+    @property
+    def delays_update(self) -> bool:
+        return any(each.delays_update(self._now_s()) for each in self._active())
 
     def is_in_use(self, address: str) -> bool:
         """Return whether a job or a command of this node is working at the destination."""
@@ -94,7 +101,7 @@ class Dispatcher:
             if claim.kind.is_scheduled:
                 self._runners[claim.address].start(claim)
             else:
-                claim.since_s = self._now_s()
+                claim.start(self._now_s())
                 self._others[claim].set()
 
     async def run(self) -> None:
@@ -137,6 +144,27 @@ class Dispatcher:
         finally:
             del self._others[claim]
             self.dispatch()
+
+    @contextlib.asynccontextmanager
+    async def restoring(self, address: str) -> AsyncIterator[Report]:
+        """Be active as a restore, and provide the function that takes its progress."""
+        async with self.claiming(Kind.RESTORE, address) as claim:
+            meter = self._restores[claim] = Meter(Progress("restore"))
+
+            def report(progress: Progress) -> None:
+                if progress != meter.last:
+                    claim.progressed_s = self._now_s()
+                meter.update(progress, self._now_s())
+
+            try:
+                yield report
+            finally:
+                del self._restores[claim]
+
+    def restore_progress(self, address: str) -> Progress | None:
+        """Return that of the oldest restore from this destination, if one is active."""
+        meters = (meter for claim, meter in self._restores.items() if claim.address == address)
+        return next((each.at(self._now_s()) for each in meters), None)
 
     async def reserve(self, claim: Claim, address: str) -> None:
         """Give a command its destination, once the scheduled job there has stopped.

@@ -19,7 +19,7 @@ from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ports import Clock, Entropy, Files
-from garage_lite.services.backup.errors import BackupFailed
+from garage_lite.services.backup.errors import BackupFailed, BackupInUse
 from garage_lite.system import SystemClock, SystemEntropy
 
 T = TypeVar("T")
@@ -37,16 +37,16 @@ class Host:
 
     @contextlib.contextmanager
     def lock_folder(self, path: str, *, to_write: bool) -> Iterator[None]:
-        """Lock a backup folder for one writer or for many readers. Raises BackupFailed, OSError.
+        """Lock a directory of a backup, alone or shared. Raises BackupInUse, OSError.
 
         The lock is on the directory itself, so it also works on a read-only disk.
         """
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             if not try_lock(descriptor, shared=not to_write):
-                raise BackupFailed(
-                    f"{path} is in use by another backup, verification or restore."
-                    " Try again when that has finished."
+                raise BackupInUse(
+                    f"{path} is in use by another backup, verification or restore. Try again when"
+                    " that has finished. `garage-lite backup pause` stops a scheduled one."
                 )
             yield
         finally:

@@ -34,6 +34,10 @@ Report = Callable[[Progress], None]
 OpenSource = Callable[[], AbstractAsyncContextManager["BackupSource"]]
 
 
+class Incomplete(BackupFailed):
+    """The run has ended, but its generation lacks something."""
+
+
 async def back_up(
     known: Destinations, address: str, source: OpenSource, report: Report, verify_later: VerifyLater
 ) -> None:
@@ -48,7 +52,7 @@ async def back_up(
     if found := root.generations[0].problems:
         # The message is shortened, so the advice goes before the names of the objects.
         problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
-        raise BackupFailed(f"{INCOMPLETE} {problems}")
+        raise Incomplete(f"{INCOMPLETE} {problems}")
     if (last := schedule.verification) and last.error is not None and not last.is_sample:
         await known.note_fields(address, verification=None)  # it describes an earlier state
     log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from garage_lite.core.disk.monitor import Disk
     from garage_lite.core.ports import Files
     from garage_lite.services.backup.caches import Caches
+    from garage_lite.services.backup.readers import Sharing
     from garage_lite.services.backup.repository.root import Owner
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 
@@ -84,6 +85,8 @@ class Location:
     waiting: Waiting | None = field(default=None, repr=False, compare=False)
     cache: Caches | None = field(default=None, repr=False, compare=False)
     """Without it, each job reads the backup's whole index into a temporary file."""
+    readers: Sharing | None = field(default=None, repr=False, compare=False)
+    """With it, nothing is removed while the node reads the backup."""
 
     @property
     def is_folder(self) -> bool:

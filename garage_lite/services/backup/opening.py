@@ -15,11 +15,12 @@ from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.services.backup import format1, roots
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
-from garage_lite.services.backup.backends.pacing import paced
+from garage_lite.services.backup.backends.pacing import Forwarding, paced
 from garage_lite.services.backup.backends.waiting import WaitingBackend
 from garage_lite.services.backup.damage_note import remove_note, write_note
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
+from garage_lite.services.backup.readers import Sharing
 from garage_lite.services.backup.repository.backend import (
     Backend,
     BackupDamaged,
@@ -59,6 +60,16 @@ _HEADER_BYTES: Final = 512
 """So much of a root includes its checksum."""
 
 
+class _SparingReaders(Forwarding):
+    def __init__(self, inner: Backend, readers: Sharing) -> None:
+        super().__init__(inner)
+        self._readers = readers
+
+    async def remove(self, name: str) -> None:
+        async with self._readers.removing() if "/" in name else contextlib.nullcontext():
+            await self.inner.remove(name)
+
+
 class _Destination:
     """The connection to a location, and the root that was last read from it."""
 
@@ -71,6 +82,8 @@ class _Destination:
         self.backend = paced(backend, location, host.clock)
         if location.waiting is not None:
             self.backend = WaitingBackend(self.backend, location.waiting)
+        if location.readers is not None:
+            self.backend = _SparingReaders(self.backend, location.readers)
         self.copies: dict[str, bytes | None] = {}
         self._unwrap = functools.lru_cache(2)(self._derive_keys)
 
@@ -170,6 +183,17 @@ class Repository:
         """What the node should remember after a commit; see `mounts.remember_root`."""
         return Seen(self.root.id, self.root.sequence, self.keys.is_encrypting)
 
+    async def wait_for_readers(self) -> None:
+        """Return once nothing reads the backup. Later readers see only the present root.
+
+        Raises BackupInUse, as each removal of a file does.
+        """
+        if self.location.readers is not None:
+            async with self.location.readers.removing():
+                pass
+        if self.folder is not None:
+            await self.folder.wait_for_readers()
+
     async def has_changed(self) -> bool:
         """Return whether another writer has been at work. Only a folder's lock prevents that."""
         destination = self._destination
@@ -246,7 +270,8 @@ async def open_repository(
 
     With `trust_cache`, the destination is listed only once something seems to be missing.
     """
-    async with _connect(host, location) as destination:
+    reading = contextlib.nullcontext() if location.readers is None else location.readers.reading()
+    async with reading, _connect(host, location) as destination:
         found = await destination.intact_root()
         if destination.folder is not None:
             await destination.folder.lock_to_read()

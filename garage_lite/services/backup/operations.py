@@ -16,6 +16,7 @@ from garage_lite.core.health.backups import (
     pass_days,
 )
 from garage_lite.core.text.normalize import trim
+from garage_lite.services.backup.priorities import Kind
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -91,6 +92,23 @@ async def verify(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
+@changes("PauseBackup", "destination", body=Body.NONE, password=False, refresh=False)
+async def pause(context: AdminContext, fields: AdminFields) -> Any:
+    return await _set_paused(context, fields, True)
+
+
+@changes("ResumeBackup", "destination", body=Body.NONE, password=False, refresh=False)
+async def resume(context: AdminContext, fields: AdminFields) -> Any:
+    return await _set_paused(context, fields, False)
+
+
+async def _set_paused(context: AdminContext, fields: AdminFields, is_paused: bool) -> Any:
+    destination = fields.optional_text("destination")
+    fields.end()
+    await context.services.require(BACKUPS).set_paused(destination, is_paused)
+    return _status(context)
+
+
 @changes("ConfirmBackupPassphrase", password=False, refresh=False)
 async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     destination, typed = fields.text("destination"), fields.text("passphrase")
@@ -135,7 +153,7 @@ def _status(context: AdminContext) -> dict[str, Any]:
 
 def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) -> dict[str, Any]:
     address, good_ms = schedule.address, schedule.good_ms
-    secrets, state = backups.secrets.of(address), backups.state_of(address)
+    secrets, runner = backups.secrets.of(address), backups.dispatcher.runner(address)
     offsite_kind = "friend" if address.startswith(FRIEND_PREFIX) else "s3"
     return {
         "destination": address,
@@ -155,8 +173,12 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         "lastVerification": _verification(schedule.verification),
         "check": _check(schedule),
         "isOverdue": schedule.is_overdue(now_ms),
-        "state": state,
-        "progress": _progress(backups.progress_of(address)),
+        "state": runner.state,
+        "progress": _progress(runner.progress),
+        "restoreProgress": _progress(backups.dispatcher.restore_progress(address)),
+        "pausedAt": format_optional_date(schedule.paused_ms),
+        "isRunRequested": runner.is_requested(Kind.RUN),
+        "isVerificationRequested": runner.is_requested(Kind.VERIFICATION),
     }
 
 
@@ -196,4 +218,11 @@ def _verification(found: Verification | None) -> dict[str, Any] | None:
 def _progress(found: Progress | None) -> dict[str, Any] | None:
     if found is None:
         return None
-    return {"phase": found.phase, "done": found.done, "total": found.total, "bytes": found.size}
+    return {
+        "phase": found.phase,
+        "done": found.done,
+        "total": found.total,
+        "bytes": found.size,
+        "totalBytes": found.total_size or None,
+        "secondsLeft": found.seconds_left,
+    }

@@ -22,6 +22,10 @@ TURN_SECONDS: Final = (300, 900, 3600, 14_400)
 because every start repeats some work."""
 CHECK_WAIT_SECONDS: Final = 6 * 3600
 """How long a check or a verification waits for a run into its destination."""
+UPDATE_WAIT_SECONDS: Final = 3600
+"""How long a scheduled job puts off an update. It continues after the restart."""
+UPDATE_WAIT_SECONDS_ATTENDED: Final = 86_400
+"""The same for a restore or a command, which someone is waiting for."""
 
 
 class Kind(IntEnum):
@@ -49,12 +53,22 @@ class Claim:
     """Empty until a command has named its destination."""
     since_s: float
     """When it last started, or began to wait."""
+    began_s: float | None = None
+    """When it first started."""
     progressed_s: float = 0
     stops: int = 0
     """How often it was stopped before it had finished."""
     is_urgent: bool = False
     """Whether the owner has just asked for it."""
     is_stopping: bool = False
+
+    def start(self, now_s: float) -> None:
+        self.since_s, self.is_urgent = now_s, False
+        self.began_s = now_s if self.began_s is None else self.began_s
+
+    def delays_update(self, now_s: float) -> bool:
+        most_s = UPDATE_WAIT_SECONDS if self.kind.is_scheduled else UPDATE_WAIT_SECONDS_ATTENDED
+        return self.began_s is not None and now_s - self.began_s < most_s
 
     def is_stalled(self, now_s: float) -> bool:
         return now_s - max(self.progressed_s, self.since_s) >= STALL_SECONDS

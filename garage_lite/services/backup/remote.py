@@ -10,7 +10,8 @@ closes, or after LEASE_SECONDS without one. Every later request fails, as it doe
 restarted, so a block that was deleted meanwhile is never mistaken for a lost one.
 
 `reserve` names the destination, whose scheduled jobs then wait for the session to end. Earlier
-releases don't send it, and name the destination with `compare`.
+releases don't send it, and name the destination with `compare`. `removing` brackets each removal at
+an off-site destination, and returns false if the node is reading there.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import msgpack
@@ -30,9 +32,10 @@ from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.host import Host, threads
-from garage_lite.services.backup.location import Claimant, Seen
+from garage_lite.services.backup.location import Claimant, Location, Seen
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.priorities import Claim
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -60,6 +63,7 @@ _CALL_SECONDS: Final = 7 * 86_400.0
 class _Session:
     def __init__(self, id: bytes, source: BackupSource, claim: Claim) -> None:
         self.id, self.source, self.claim = id, source, claim
+        self.removal = contextlib.AsyncExitStack()
         self.holder: asyncio.Task[None] | None = None
         self.renewed = asyncio.Event()
         self.is_open = True
@@ -91,7 +95,7 @@ class SourceServer:
         return [session.id, *claimant, dict(found.seen)]
 
     async def _hold(self, session: _Session, stack: contextlib.AsyncExitStack) -> None:
-        async with stack:
+        async with stack, session.removal:
             stack.callback(session.close)
             while session.is_open and await wait_for_event(session.renewed, LEASE_SECONDS):
                 session.renewed.clear()
@@ -115,10 +119,25 @@ class SourceServer:
                 match call:
                     case ["reserve" | "compare", str() as address, *_]:
                         await self._service.dispatcher.reserve(session.claim, address)
+                    case ["removing", bool() as begins]:
+                        return await self._set_removing(session, begins)
                 response = await _respond(session, call)
                 self._current(id)
                 return response
         raise InvalidArgument("This is not a valid backup request.")
+
+    async def _set_removing(self, session: _Session, begins: bool) -> bool:
+        await session.removal.aclose()
+        if begins:
+            try:
+                readers = self._service.readers(session.claim.address)
+                await session.removal.enter_async_context(readers.removing())
+            except BackupInUse:
+                return False
+            if not session.is_open:
+                await session.removal.aclose()
+        self._current(session.id)
+        return True
 
     def _current(self, id: bytes) -> _Session:
         if (session := self._sessions.get(id)) is None or not session.is_open:
@@ -199,6 +218,7 @@ class _RemoteSource:
         self._client = client
         self._session: bytes | None = None
         self._lost: GarageLiteError | None = None
+        self.is_reserved = False
 
     async def call(self, *request: Any, seconds: float = _CALL_SECONDS) -> Any:
         """Return the response, or the header and content of a stream. Raises BackupFailed."""
@@ -242,9 +262,23 @@ class _RemoteSource:
     async def reserve(self, address: str) -> None:
         try:
             await self.call("reserve", address)
+            self.is_reserved = True
         except BackupFailed as error:
             if not _is_unknown_request(error):  # An earlier release runs nothing beside a command.
                 raise
+
+    def reading(self) -> contextlib.AbstractAsyncContextManager[None]:
+        return contextlib.nullcontext()
+
+    @contextlib.asynccontextmanager
+    async def removing(self) -> AsyncIterator[None]:
+        if not await self.call("removing", True):
+            raise BackupInUse("The node is reading the backup.")
+        try:
+            yield
+        finally:
+            with contextlib.suppress(BackupFailed):  # the session has ended then
+                await self.call("removing", False, seconds=_CLOSE_SECONDS)
 
     async def keep_renewing(self) -> None:
         try:
@@ -297,6 +331,13 @@ class _RemoteSource:
 
     async def succeeded(self, backup: GoodBackup) -> None:
         await self.call("succeeded", list(backup[:4]), *backup.left_out)
+
+
+def sparing_readers(location: Location, source: BackupSource) -> Location:
+    """Return the location to write to, so that nothing is removed that a running node reads."""
+    if isinstance(source, _RemoteSource) and source.is_reserved and not location.is_folder:
+        return replace(location, readers=source)
+    return location
 
 
 @contextlib.asynccontextmanager

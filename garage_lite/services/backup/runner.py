@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import (
+    PROGRESS_SECONDS,
     SAMPLE_SECONDS,
     BackupRecord,
     BackupSchedule,
@@ -23,16 +27,37 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup import jobs
 from garage_lite.services.backup.caches import with_sound_cache
-from garage_lite.services.backup.destinations import Destinations
+from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.priorities import Claim, Kind
+from garage_lite.services.backup.repository.backend import DestinationFull, DestinationUnreachable
+from garage_lite.services.backup.time_left import Meter, amount_text
 
 log = logging.getLogger(__name__)
 
+_LONG_SECONDS: Final = 60
+"""A run that still copies after this long is continued soon, whatever ends it."""
+_LOCKED_SECONDS: Final = 60
+"""The delay after the backup was found in use."""
+_RETRY_SECONDS: Final = (30, 300)
+"""The first and the longest delay before a run that was cut off continues."""
+_RETRIES_MAX: Final = 288
+"""After a day without progress, the schedule's own delay applies."""
 _DAMAGE_NOTED: Final = (
     "A verification has found damage in the backup. The next backup repairs it. To start one now,"
     " run `garage-lite backup run`."
 )
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """What is known about a job since it last started."""
+
+    meter: Meter
+    copied_s: float | None = None
+    """When it last transferred data, if it had been active for _LONG_SECONDS by then."""
+    error: type[GarageLiteError] = GarageLiteError
 
 
 class Runner:
@@ -47,8 +72,6 @@ class Runner:
         self._known, self._source, self._changed = known, source, changed
         self.address = schedule.address
         self.active: Claim | None = None
-        self.progress: Progress | None = None
-        """That of the active job."""
         self.job: Job | None = None
         self.looking: asyncio.Task[None] | None = None
         self._requested = {Kind.RUN} if schedule.is_requested else set[Kind]()
@@ -59,7 +82,9 @@ class Runner:
         """Whether the folder was there when last seen. A disk may return while the node is off."""
         self._good_ms = schedule.good_ms
         self._checked_s = self._now_s()
-        self._rest_until_s = 0.0
+        self._rest_until_s = self._locked_until_s = self._retry_s = 0.0
+        self._retries = 0
+        self._attempt = _Attempt(Meter(Progress("connect")))
 
     def _now_s(self) -> float:
         return self._known.host.clock.monotonic_us() / 1e6
@@ -77,7 +102,16 @@ class Runner:
             return "running" if self.active.kind is Kind.RUN else "verifying"
         if self.is_paused:
             return "paused"
-        return "waiting" if self._requested or self._ready() else "idle"
+        return "waiting" if self._requested or self._ready() or self._is_stopped() else "idle"
+
+    @property
+    def progress(self) -> Progress | None:
+        """That of the active job."""
+        is_active = self.state in ("running", "verifying")
+        return self._attempt.meter.at(self._now_s()) if is_active else None
+
+    def _is_stopped(self) -> bool:
+        return any(each.stops for each in self._claims.values())
 
     def is_requested(self, kind: Kind) -> bool:
         return kind in self._requested
@@ -113,6 +147,8 @@ class Runner:
         return self._ready()
 
     def _ready(self) -> list[Claim]:
+        if self._now_s() < self._locked_until_s:
+            return []
         # The rest lets blocks be deleted between runs that take longer than their interval.
         is_resting = self._now_s() < self._rest_until_s
         return [
@@ -133,13 +169,14 @@ class Runner:
 
     def _is_run_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:
         is_new_policy = schedule.is_retention_pending and schedule.failure is None
-        return is_new_policy or (now_ms is not None and schedule.is_due(now_ms))
+        is_retry = schedule.is_unfinished and self._now_s() >= self._retry_s
+        return is_new_policy or (now_ms is not None and (is_retry or schedule.is_due(now_ms)))
 
     # --- the active job
 
     def start(self, claim: Claim) -> None:
         known, address = self._known, self.address
-        claim.since_s, claim.is_urgent = self._now_s(), False
+        claim.start(self._now_s())
         work: Callable[[], Coroutine[Any, Any, None]]
         if claim.kind is Kind.RUN:
             name, phase = "Backup", "snapshot" if address.startswith("/") else "connect"
@@ -147,10 +184,17 @@ class Runner:
         else:
             name, phase, sample = "Backup verification", "verify", claim.kind is Kind.CHECK
             work = partial(jobs.verify, known, address, self._report, sample=sample)
-        work = partial(with_sound_cache, work)
-        self.active, self.progress = claim, Progress(phase)
-        job = Job(name, work, partial(self._finish, claim), progress=self._progress_text)
+        self.active, self._attempt = claim, _Attempt(Meter(Progress(phase)))
+        finish, save = partial(self._finish, claim), self._save if claim.kind is Kind.RUN else None
+        job = Job(name, partial(self._work, work), finish, progress=self._progress_text, save=save)
         self.job = known.node.workers.runner.start_job(job)
+
+    async def _work(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        try:
+            await with_sound_cache(work)
+        except GarageLiteError as error:
+            self._attempt.error = type(error)
+            raise
 
     def stop(self) -> None:
         """Cancel the active job, if there is one, so that it starts again later."""
@@ -159,17 +203,38 @@ class Runner:
             self.job.cancel()
 
     def _report(self, progress: Progress) -> None:
-        if self.active is not None:
-            if progress != self.progress:
-                self.active.progressed_s = self._now_s()
-            self.progress = progress
+        if (claim := self.active) is None:
+            return
+        attempt, now_s = self._attempt, self._now_s()
+        if progress != attempt.meter.last:
+            claim.progressed_s = now_s
+        if progress.size > attempt.meter.last.size and now_s - claim.since_s >= _LONG_SECONDS:
+            attempt.copied_s = now_s
+        attempt.meter.update(progress, now_s)
 
     def _progress_text(self) -> str:
-        return f"{found.done}/{found.total}" if (found := self.progress) and found.total else ""
+        if (found := self.progress) is None:
+            return ""
+        parts = found.total and f"{found.done}/{found.total}", amount_text(found)
+        return ", ".join(each for each in parts if each)
+
+    async def _save(self) -> None:
+        """Record that a long run makes progress. The outage before it is then over."""
+        known, copied_s = self._known, self._attempt.copied_s
+        schedule, now_ms = known.record.find(self.address), known.host.clock.now_ms()
+        if schedule is None or copied_s is None or self._now_s() - copied_s > _LONG_SECONDS:
+            return
+        if schedule.failure is not None and (schedule.is_unfinished or schedule.good_ms is None):
+            await known.note_fields(self.address, failure=None)
+        if abs(now_ms - (schedule.progressed_ms or 0)) >= 1000 * PROGRESS_SECONDS:
+            await known.note_fields(self.address, progressed_ms=now_ms)
 
     async def _finish(self, claim: Claim, state: JobState, error: str | None) -> None:
         try:
-            if state is JobState.CANCELED:
+            if is_locked := self._attempt.error is BackupInUse:
+                log.info("A scheduled job waits: %s", error)
+                self._locked_until_s = self._now_s() + _LOCKED_SECONDS
+            if is_locked or state is JobState.CANCELED:
                 claim.since_s, claim.is_stopping = self._now_s(), False
                 claim.stops += 1
                 return
@@ -184,16 +249,33 @@ class Runner:
                 await self.look_at_folder()
             self._claims.pop(claim.kind, None)
         finally:
-            self.active = self.progress = None
+            self.active = None
             self._changed()
 
     async def _end_run(self, error: str | None) -> None:
+        known, attempt, now_s = self._known, self._attempt, self._now_s()
+        self._is_present, self._rest_until_s = True, now_s + POLL_SECONDS
+        if (schedule := known.record.find(self.address)) is None:
+            return
+        has_ended = error is None or issubclass(attempt.error, jobs.Incomplete | DestinationFull)
+        has_copied = attempt.copied_s is not None
+        # `look_at_folder` notices when a disk is back.
+        is_outage = issubclass(attempt.error, DestinationUnreachable) and not schedule.is_folder
+        self._retries = 1 if has_copied or not schedule.is_unfinished else self._retries + 1
+        is_retried = self._retries <= _RETRIES_MAX
+        self._retry_s = now_s + backoff(self._retries, *_RETRY_SECONDS) if is_retried else math.inf
+        self._good_ms, failure = schedule.good_ms, schedule.failure
+        fields: dict[str, Any] = {"is_unfinished": not has_ended and (has_copied or is_outage)}
+        if has_ended:
+            fields["progressed_ms"] = None
         if error is not None:
-            log.error("The backup into %s failed: %s", self.address, error)
-            await self._known.note_failure(self.address, error)
-        if (schedule := self._known.record.find(self.address)) is not None:
-            self._good_ms = schedule.good_ms
-        self._is_present, self._rest_until_s = True, self._now_s() + POLL_SECONDS
+            new = FailedRun(known.host.clock.now_ms(), error[:MESSAGE_CHARS_MAX])
+            # The early retries of an outage write nothing, so that the node's disk can sleep.
+            is_early = not (Kind.RUN in self._requested or schedule.is_due(new.at_ms))
+            if not (is_early and failure is not None and failure.message == new.message):
+                log.error("The backup into %s failed: %s", self.address, error)
+                fields["failure"] = new
+        await known.note_fields(self.address, **fields)
 
     # --- between jobs
 

@@ -78,6 +78,11 @@ class BackupService(Destinations):
         return self.dispatcher.is_running
 
     @property
+    def delays_update(self) -> bool:
+        """Whether a restart should wait for a job. It does not wait for one that takes days."""
+        return self.dispatcher.delays_update
+
+    @property
     def progress(self) -> Progress | None:
         """The progress of the first scheduled run or verification, or None if there is none."""
         runners = self.dispatcher.runners()
@@ -85,9 +90,6 @@ class BackupService(Destinations):
         is_asked = any(each.is_requested(Kind.VERIFICATION) for each in waiting)
         active = (each.progress for each in runners if each.progress is not None)
         return next(active, Progress("verify") if is_asked else None)
-
-    def progress_of(self, address: str) -> Progress | None:
-        return self.dispatcher.runner(address).progress
 
     def state_of(self, address: str) -> str:
         return self.dispatcher.runner(address).state if self.record.find(address) else "idle"
@@ -105,6 +107,7 @@ class BackupService(Destinations):
                 None if each.failure is None else each.failure.message,
                 each.is_overdue(now_ms),
                 each.is_encrypted and self.secrets.of(each.address).is_unconfirmed,
+                _overdue_because(each, now_ms),
             )
             for each in self.record.destinations
         )
@@ -136,20 +139,16 @@ class BackupService(Destinations):
     @contextlib.asynccontextmanager
     async def browsing(self, address: str) -> AsyncIterator[Location]:
         """Read a little from a scheduled destination, beside its jobs. Raises InvalidArgument."""
-        yield replace(await self.location(address), is_interactive=True)
+        location = await self.location(address)
+        async with self.readers(location.address).browsers:
+            yield replace(location, is_interactive=True)
 
     @contextlib.asynccontextmanager
     async def restoring(self, address: str) -> AsyncIterator[tuple[Location, Report]]:
         """Restore files from a scheduled destination, whose jobs stop meanwhile. Provide its
         location, and a function to call with the progress. Raises InvalidArgument."""
         location = await self.location(address)
-        async with self.dispatcher.claiming(Kind.RESTORE, location.address) as claim:
-
-            def report(progress: Progress) -> None:
-                claim.progressed_s = self.host.clock.monotonic_us() / 1e6
-
-            if (job := self.dispatcher.runner(location.address).job) is not None:
-                await job.wait()
+        async with self.dispatcher.restoring(location.address) as report:
             yield location, report
 
     async def generations(self, address: str) -> dict[str, Any]:
@@ -325,6 +324,12 @@ class BackupService(Destinations):
 
         await self.store(change)
         self.dispatcher.wake()
+
+
+def _overdue_because(schedule: BackupSchedule, now_ms: int) -> str | None:
+    if schedule.paused_ms is not None:
+        return "paused"
+    return "running" if schedule.is_progressing(now_ms) else None
 
 
 @contextlib.asynccontextmanager

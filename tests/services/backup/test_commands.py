@@ -62,7 +62,8 @@ def test_a_killed_command_ends_the_run(machine):
     with stalled_run(machine, folder) as running:
         try:
             assert snapshots(machine)
-            refused = command("backup", "verify", folder)
+            assert command("backup", "verify", folder).returncode == 0
+            refused = command("-c", machine.config, "backup", "create", folder)
             assert refused.returncode == 1 and "in use by another backup" in refused.stderr
         finally:
             running.kill()

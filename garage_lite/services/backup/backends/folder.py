@@ -4,11 +4,15 @@ A disk can be unplugged at any moment, which leaves an empty mount point on anot
 therefore created in the folder, and no file is reported missing, without first checking that the
 root file is still there.
 
+A writer locks the folder. Readers share a lock on its directory of packs, which the writer takes
+only while it removes a file, so they work side by side.
+
 There are no links, and all names are valid on FAT, exFAT and NTFS.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import re
@@ -21,6 +25,8 @@ from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.services.backup import readers
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
 from garage_lite.services.backup.repository.backend import (
@@ -39,6 +45,7 @@ _OWN_NAMES: Final = (ROOT, ROOT_COPY, DAMAGE_FOUND, PACKS, INDEXES, "metadata", 
 _SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
 _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
 """A missing directory directly below one of these is probably a disk that is not mounted."""
+_LOCK_RETRY_SECONDS: Final = 0.05
 _UNREADABLE: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG, errno.EISDIR})
 
 
@@ -199,7 +206,29 @@ class FolderBackend:
         return found
 
     async def remove(self, name: str) -> None:
-        await self._call(self._remove, name)
+        """Raises BackupInUse if readers may need the file."""
+        if "/" in name:
+            await self._once_unlocked(self._without_readers, self._remove, name)
+        else:
+            await self._call(self._remove, name)
+
+    async def wait_for_readers(self) -> None:
+        """Raises BackupInUse."""
+        await self._once_unlocked(self._without_readers, bool)
+
+    def _without_readers(self, function: Callable[..., object], *arguments: Any) -> None:
+        with contextlib.ExitStack() as lock:
+            if self._files.exists(packs := self._path(PACKS)):
+                lock.enter_context(self._host.lock_folder(packs, to_write=True))
+            function(*arguments)
+
+    async def _once_unlocked(self, function: Callable[..., object], *arguments: Any) -> None:
+        for _ in range(int(readers.WAIT_SECONDS / _LOCK_RETRY_SECONDS)):
+            with contextlib.suppress(BackupInUse):
+                await self._call(function, *arguments)
+                return
+            await asyncio.sleep(_LOCK_RETRY_SECONDS)
+        await self._call(function, *arguments)
 
     def _remove(self, name: str) -> None:
         try:
@@ -230,8 +259,13 @@ class FolderBackend:
         return await self._call(find)
 
     async def lock_to_read(self) -> None:
-        lock = self._host.lock_folder(self.address, to_write=False)
-        await self._call(self._locks.enter_context, lock)
+        def lock(path: str) -> None:
+            self._locks.enter_context(self._host.lock_folder(path, to_write=False))
+
+        if await self._call(self._files.exists, packs := self._path(PACKS)):
+            await self._once_unlocked(lock, packs)
+        else:  # It has format 1, or no data yet.
+            await self._call(lock, self.address)
 
     async def lock_to_write(self, claimant: Claimant, force: bool) -> None:
         """Create the folder if it is missing, and lock it.

@@ -11,7 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import Progress, rounded_time
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import DataLocation, FoundBackup, RestorePlan
@@ -186,8 +186,15 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
 
 def _progress_page(ctx: RequestContext, progress: Progress) -> web.Response:
     t, phase = ctx.t, ctx.t(f"backup.phase_{progress.phase}")
-    percent = 100 * progress.done // max(1, progress.total)
-    amount = t("restore.amount", percent=percent, size=size_text(ctx.language, progress.size))
+    percent = progress.percent or 0
+    size = size_text(ctx.language, progress.size)
+    if progress.total_size:
+        whole = size_text(ctx.language, max(progress.size, progress.total_size))
+        size = t("backup.size_of", size=size, whole=whole)
+    amount = t("restore.amount", percent=percent, size=size)
+    if progress.seconds_left is not None:
+        count, unit = rounded_time(progress.seconds_left)
+        amount += " · " + t("backup.time_left", time=t(f"time.{unit}", n=count))
     body = (
         f'<section class="card stack"><h2>{escape(phase)}</h2>'
         f'<progress class="bar" max="100" value="{percent}" aria-label="{escape(phase)}">'

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.services.backup import mounts
+from garage_lite.services.backup import mounts, readers
 from garage_lite.services.backup.backends import pacing
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, Seen, normal_address, split_s3_address
 from garage_lite.services.backup.opening import (
@@ -22,6 +23,7 @@ from garage_lite.services.backup.repository.backend import (
     DestinationFull,
     WrongPassphrase,
 )
+from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, Owner
 from tests.services.backup.destinations.backups import (
     ENCRYPTED,
@@ -271,17 +273,25 @@ async def test_writes_keep_to_the_bandwidth_limit_within_its_hours(minute, secon
     assert loop.time() - start == pytest.approx(seconds, abs=1)
 
 
-async def test_a_real_folder_has_one_writer_or_many_readers(tmp_path):
+async def test_a_real_folder_has_one_writer_and_its_readers_keep_their_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(readers, "WAIT_SECONDS", 0.1)
     host, location = Host(), Location(str(tmp_path / "new/backup"))
     await back_up(host, FIRST, location)
     async with open_repository(host, location):
         assert await read_back(host, location) == [set(FIRST)]
-        with pytest.raises(BackupFailed, match="in use"):
-            await back_up(host, SECOND, location)
+        packs = set(tmp_path.glob("new/backup/packs/*/*"))
+        await back_up(host, SECOND, location, retention=Retention(1, 0, 0, 0))
+        async with claim_repository(host, location, ME) as writing:
+            with pytest.raises(BackupInUse):
+                await writing.backend.remove(str(min(packs).relative_to(location.address)))
+        assert all(each.exists() for each in packs)
     async with claim_repository(host, location, ME):
-        with pytest.raises(BackupFailed, match="in use"):
-            await read_back(host, location)
+        assert await read_back(host, location) == [set(SECOND)]
+        with pytest.raises(BackupInUse, match="in use"):
+            await back_up(host, SECOND, location)
         assert (await describe(host, location)).newest.summary.blocks == 2
+    await back_up(host, SECOND, location)
+    assert not all(each.exists() for each in packs)
 
 
 @simulated

@@ -64,6 +64,8 @@ function Destination({ entry, place, open, reload }) {
     ${entry.suggestsHistory && html`<${Notice} action=${opener("history", t("generations.keep"))}>${t("generations.suggestion")}<//>`}
     ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
     ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
+    ${entry.pausedAt && html`<${Notice} kind="warn">${t("destination.paused", { when: dateTime(entry.pausedAt) })}<//>`}
+    <${Job} progress=${entry.restoreProgress && progressOf({ progress: entry.restoreProgress })} />
     <${Job} progress=${progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
       error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
     ${needsForce && html`<p class="hint">${t("destination.force_how")}</p>`}
@@ -74,7 +76,8 @@ function Destination({ entry, place, open, reload }) {
     <div class="row">
       ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
       ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
-      ${isIdle && hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
+      <${AsyncButton} key="pause" class="button small" run=${start(entry.pausedAt ? "ResumeBackup" : "PauseBackup")}>${t(entry.pausedAt ? "destination.resume" : "destination.pause")}<//>
+      ${hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
       ${opener("sheet", t("sheet.title"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
 }
 

@@ -3,7 +3,7 @@ import { read, request, useQuery } from "../../../api.js";
 import { Job } from "../../../parts/job.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { to } from "../../../router.js";
-import { bytes, dateTime, percent, relative, sanitizeName, t } from "../../../texts.js";
+import { bytes, dateTime, duration, percent, relative, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 
 export const fetchStatus = () => read("GetBackupStatus");
@@ -33,16 +33,23 @@ export function titleOf({ destination, kind }, place) {
 
 export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
 
-export const LastGood = ({ lastGood, isOverdue, generations }) => html`<div>
-  <p>${lastGood ? t("backup.last_good", { when: relative(-lastGood.ageSeconds) }) : t(generations ? "backup.none_recent" : "backup.never")}
-    ${" "}${isOverdue && html`<${Tag} kind="bad">${t("backup.overdue")}<//>`}</p>
+export const LastGood = ({ lastGood, isOverdue, generations, state }) => html`<div>
+  <p>${lastGood ? t("backup.last_good", { when: relative(-lastGood.ageSeconds) }) : t(state === "running" ? "backup.first_running" : generations ? "backup.none_recent" : "backup.never")}
+    ${" "}${isOverdue && html`<${Tag} kind="bad">${t("backup.overdue")}<//>`}
+    ${" "}${state === "paused" && html`<${Tag} kind="warn">${t("backup.paused")}<//>`}</p>
   ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${contentsOf(lastGood)}</p>`}</div>`;
 
 export function progressOf({ state, progress }) {
-  if (state === "idle") return null;
+  if (!progress && ["idle", "paused"].includes(state)) return null;
   const phase = progress ? t(`backup.phase_${progress.phase}`) : t(`backup.state_${state}`);
-  const share = progress?.total ? progress.done / progress.total : undefined;
-  const amounts = [share !== undefined && percent(share), progress?.bytes > 0 && bytes(progress.bytes)];
+  const { done, total, bytes: size, totalBytes, secondsLeft } = progress ?? {};
+  const share = totalBytes ? Math.min(1, size / totalBytes) : total ? done / total : undefined;
+  const unit = secondsLeft > 7200 ? 3600 : 60;
+  const amounts = [
+    share !== undefined && percent(share),
+    totalBytes ? t("backup.size_of", { size: bytes(size), whole: bytes(Math.max(size, totalBytes)) }) : size > 0 && bytes(size),
+    secondsLeft > 0 && t("backup.time_left", { time: duration(Math.ceil(secondsLeft / unit) * unit) }),
+  ];
   return { label: phase, share, text: [phase, ...amounts].filter(Boolean).join(" · ") };
 }
 
