@@ -16,6 +16,7 @@ from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.jobs import OpenSource, Report
 from garage_lite.services.backup.priorities import Claim, Kind, plan
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -169,11 +170,11 @@ class Dispatcher:
     async def reserve(self, claim: Claim, address: str) -> None:
         """Give a command its destination, once the scheduled job there has stopped.
 
-        Raises BackupFailed if another command has it.
+        Raises BackupInUse if another command has it.
         """
         commands = (each for each in self._others if each.kind is Kind.COMMAND)
         if address and any(each is not claim and each.address == address for each in commands):
-            raise BackupFailed(
+            raise BackupInUse(
                 f"{address} is in use by another backup. Try again when that has finished."
             )
         claim.address = address

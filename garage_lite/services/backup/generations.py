@@ -12,6 +12,7 @@ from typing import Any, Final
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.services.backup import format1
 from garage_lite.services.backup.contents import REFERRING_TABLES, blobs_of
+from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import Repository, claim_repository
@@ -261,8 +262,15 @@ async def prune_repository(
     if keep is not None:
         await need_selected(repository.blobs, keep)
     await need_twice(repository.blobs, generations)
-    await format1.remove_unneeded(repository, generations)
-    await prune(writer, rewrite=rewrite)
+    try:
+        await repository.wait_for_readers()
+        await format1.remove_unneeded(repository, generations)
+        await prune(writer, rewrite=rewrite)
+    except BackupInUse as error:
+        if keep is not None:  # The run needs the room, so it is the run that has to wait.
+            raise
+        log.info("Unused data stays in the backup until the next run: %s", error.message)
+        return False
     return True
 
 

@@ -43,6 +43,7 @@ class Repair:
         self._report, self._verify_later = report, verify_later
         self._done = self._size = self._losses = 0
         self._is_all_known = True
+        self._note: DamageNote | None = None
 
     def _advance(self, blobs: int, size: int) -> None:
         self._done, self._size = self._done + blobs, self._size + size
@@ -51,7 +52,8 @@ class Repair:
     async def find_damage(self, *, check_all: bool = False) -> None:
         """Call this before anything is staged."""
         blobs = self._blobs
-        note = await read_note(blobs) or DamageNote()
+        self._note = await read_note(blobs)
+        note = self._note or DamageNote()
         if check_all or not (note.is_complete or self._verify_later):
             await blobs.check(self._advance, everything=True)
         else:
@@ -93,4 +95,6 @@ class Repair:
                 return
             await self._verify_later()
             await blobs.cache.put(_REQUESTED, b"%d" % now_ms)
-        await remove_note(blobs)
+        # A command may have verified the backup meanwhile, and noted more.
+        if await read_note(blobs) in (self._note, DamageNote()):
+            await remove_note(blobs)

@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 _LONG_SECONDS: Final = 60
 """A run that still copies after this long is continued soon, whatever ends it."""
 _LOCKED_SECONDS: Final = 60
-"""The delay after the backup was found in use."""
+"""The delay after the backup was found in use. It grows with the work that was wasted."""
 _RETRY_SECONDS: Final = (30, 300)
 """The first and the longest delay before a run that was cut off continues."""
 _RETRIES_MAX: Final = 288
@@ -233,7 +233,8 @@ class Runner:
         try:
             if is_locked := self._attempt.error is BackupInUse:
                 log.info("A scheduled job waits: %s", error)
-                self._locked_until_s = self._now_s() + _LOCKED_SECONDS
+                wasted_s = self._now_s() - claim.since_s
+                self._locked_until_s = self._now_s() + min(_LOCKED_SECONDS + 5 * wasted_s, 3600)
             if is_locked or state is JobState.CANCELED:
                 claim.since_s, claim.is_stopping = self._now_s(), False
                 claim.stops += 1

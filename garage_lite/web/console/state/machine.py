@@ -142,9 +142,12 @@ class RestoreFailure:
 class Restorer(Protocol):
     """Finds backups, and restores one as this machine's node."""
 
-    progress: Progress | None
-    """The progress of the running restore, or None if there is none."""
     failure: RestoreFailure | None
+
+    @property
+    def progress(self) -> Progress | None:
+        """The progress of the running restore, or None if there is none."""
+        ...
 
     async def find(self, disk: str = "") -> list[FoundBackup]:
         """Return the backups on the named disk or on all disks, newest first. Raises Refused."""

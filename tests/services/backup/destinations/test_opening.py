@@ -31,6 +31,7 @@ from tests.services.backup.destinations.backups import (
     ME,
     OTHER,
     PLAIN,
+    add_generation,
     back_up,
     block,
     blocks,
@@ -280,8 +281,9 @@ async def test_a_real_folder_has_one_writer_and_its_readers_keep_their_files(tmp
     async with open_repository(host, location):
         assert await read_back(host, location) == [set(FIRST)]
         packs = set(tmp_path.glob("new/backup/packs/*/*"))
-        await back_up(host, SECOND, location, retention=Retention(1, 0, 0, 0))
         async with claim_repository(host, location, ME) as writing:
+            writing.root = replace(writing.root, retention=Retention(1, 0, 0, 0))
+            await add_generation(writing, SECOND)
             with pytest.raises(BackupInUse):
                 await writing.backend.remove(str(min(packs).relative_to(location.address)))
         assert all(each.exists() for each in packs)

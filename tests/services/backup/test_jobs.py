@@ -1,0 +1,236 @@
+"""Backup jobs beside each other: pauses, restores, commands and outages, in virtual time."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+
+import pytest
+
+from garage_lite.core.errors import InvalidArgument, NotAllowedHere
+from garage_lite.core.health.backups import BackupSchedule
+from garage_lite.core.limits import BACKUP_JOBS_MAX
+from garage_lite.services.backup import priorities, remote
+from garage_lite.services.backup.create import create
+from garage_lite.services.backup.errors import BackupInUse
+from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.repository.backend import DestinationUnreachable
+from tests.services.backup.round_trip import first_block, simulated
+from tests.services.backup.test_remote import Client
+from tests.services.backup.test_schedule import (
+    DAY,
+    FRIEND,
+    GENERATED,
+    MINUTE,
+    Box,
+    fast_key_derivation,  # noqa: F401
+    run_all,
+    serving,
+)
+from tests.services.backup.world import FOLDER, SimHost, content, ignore
+
+ONE = {"last": 1, "daily": 0, "weekly": 0, "monthly": 0}
+
+
+class Link(Box):
+    """A friend's box whose packs wait while `is_open` is not set, or whose link is down."""
+
+    is_down, connections = False, 0
+
+    def __init__(self):
+        super().__init__()
+        self.is_open = asyncio.Event()
+        self.is_open.set()
+
+    async def write(self, name, buffers):
+        if name.startswith("packs/"):
+            await self.is_open.wait()
+        self._check_link()
+        await super().write(name, buffers)
+
+    def _check_link(self):
+        if self.is_down:
+            raise DestinationUnreachable("The link is down.")
+
+    @contextlib.asynccontextmanager
+    async def connect(self):
+        self.connections += 1
+        self._check_link()
+        yield self
+
+
+async def start_slow_run(node, service, box):
+    """Make one generation at the friend's, and begin a second that does not end."""
+    await node.put(a=content(1))
+    await service.set_schedule(FRIEND, DAY, False, GENERATED)
+    await run_all(service)
+    await node.put(b=content(2))
+    box.is_open.clear()
+    service.run_now(FRIEND)
+    await service.save_requests()
+    await asyncio.sleep(5)
+    assert service.state_of(FRIEND) == "running"
+
+
+async def assert_finishes(service, box, objects=2):
+    box.is_open.set()
+    await asyncio.sleep(MINUTE)
+    friend = service.record.find(FRIEND)
+    assert (friend.objects, friend.failure, service.state_of(FRIEND)) == (objects, None, "idle")
+
+
+@simulated
+async def test_a_pause_releases_the_snapshot_and_lasts_until_it_is_resumed():
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        await start_slow_run(node, service, box)
+        assert any("backup-snapshot" in path for path in host.files.paths())
+        with pytest.raises(InvalidArgument):
+            await service.set_paused(FOLDER, True)
+        await service.set_paused(None, True)
+        await asyncio.sleep(5)
+        assert not any("backup-snapshot" in path for path in host.files.paths())
+        assert not node.node.storage.blocks.store.leases.held(first_block(content(2)))
+    async with serving(host, box) as (node, service):
+        connections = box.connections
+        await asyncio.sleep(MINUTE)
+        assert (service.state_of(FRIEND), service.is_running) == ("paused", False)
+        assert box.connections == connections
+        assert service.observations()[0].overdue_because == "paused"
+        for request in (service.run_now, service.verify_now):
+            with pytest.raises(NotAllowedHere, match="backup resume"):
+                request()
+        await service.set_schedule(FOLDER, DAY)
+        await run_all(service)
+        assert service.record.find(FOLDER).objects == 2
+        await service.set_paused(FRIEND, False)
+        await assert_finishes(service, box)
+
+
+@simulated
+async def test_browsing_works_beside_a_run_and_a_restore_interrupts_it():
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        await start_slow_run(node, service, box)
+        job = service.dispatcher.runner(FRIEND).job
+        async with service.browsing(FRIEND) as location, open_repository(host, location) as found:
+            assert await found.read_block(first_block(content(1))) is not None
+        assert not job.is_canceled
+        async with service.restoring(FRIEND):
+            await asyncio.sleep(MINUTE)
+            assert service.state_of(FRIEND) == "waiting"
+        await assert_finishes(service, box)
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("by_command", [False, True])
+@simulated
+async def test_nothing_is_pruned_under_a_reader(by_command):
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        server = remote.SourceServer(service, host.entropy)
+
+        async def back_up():
+            if not by_command:
+                return await run_all(service)
+            location = await service.location(FRIEND)
+            async with remote.running_node(host, Client(server.handle), FRIEND) as source:
+                await create(host, source, remote.sparing_readers(location, source), ignore)
+
+        await node.put(a=content(1))
+        await service.set_schedule(FRIEND, DAY, False, replace(GENERATED, retention=ONE))
+        await run_all(service)
+        packs = set(box.below("packs"))
+        await node.put(a=content(2))
+        async with service.browsing(FRIEND) as location, open_repository(host, location) as found:
+            await back_up()
+            assert packs < set(box.below("packs"))
+            assert await found.read_block(first_block(content(1))) is not None
+        assert service.record.find(FRIEND).failure is None
+        await back_up()
+        assert packs - set(box.below("packs"))
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_hung_destinations_in_every_place_delay_another_only_briefly():
+    host = SimHost()
+    boxes = {str(number): Link() for number in range(BACKUP_JOBS_MAX)}
+    async with serving(host) as (node, service):
+        service.connect_friend = lambda name: boxes[name].connect
+        await node.put(a=content(1))
+        for name, box in boxes.items():
+            box.is_open.clear()
+            await service.set_schedule(f"friend:{name}", DAY, False, GENERATED)
+        await service.set_schedule(FOLDER, DAY)
+        await asyncio.sleep(priorities.STALL_SECONDS + 20)
+        assert service.record.find(FOLDER).objects == 1
+        for box in boxes.values():
+            box.is_open.set()
+        await asyncio.sleep(MINUTE)
+        assert {(each.objects, each.failure) for each in service.record.destinations} == {(1, None)}
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_commands_run_beside_the_schedule_and_take_over_their_destination():
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        await start_slow_run(node, service, box)
+        assert (await node.back_up()).generation.is_complete
+        assert service.state_of(FRIEND) == "running"
+        async with service.source(FRIEND):
+            assert service.state_of(FRIEND) == "waiting"
+            assert (await node.back_up(path="/usb/other")).generation.is_complete
+            with pytest.raises(BackupInUse):
+                async with service.source(FRIEND):
+                    pass
+        await assert_finishes(service, box)
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_run_continues_soon_after_an_outage_and_a_restart():
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        await start_slow_run(node, service, box)
+        box.is_down = True
+        box.is_open.set()
+        await asyncio.sleep(5)
+        failure, connections = service.record.find(FRIEND).failure, box.connections
+        await asyncio.sleep(2 * MINUTE)
+        assert failure.message == "The link is down." and box.connections == connections + 2
+        assert service.record.find(FRIEND).failure == failure, "the retries have written nothing"
+    box.is_down = False
+    async with serving(host, box) as (node, service):
+        await assert_finishes(service, box)
+        assert not service.record.find(FRIEND).is_unfinished
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_locked_folder_postpones_the_run_without_an_alert(monkeypatch):
+    def locked(path, *, to_write):
+        raise BackupInUse(f"{path} is in use.")
+
+    host = SimHost()
+    async with serving(host) as (node, service):
+        await node.put(a=content(1))
+        await service.set_schedule(FOLDER, DAY)
+        await run_all(service)
+        await node.put(b=content(2))
+        with monkeypatch.context() as patch:
+            patch.setattr(host, "lock_folder", locked)
+            service.run_now()
+            await asyncio.sleep(2 * MINUTE)
+            assert (service.state_of(FOLDER), service.record.schedule.failure) == ("waiting", None)
+        await asyncio.sleep(2 * MINUTE)
+        assert service.record.schedule.objects == 2
+
+
+def test_a_first_backup_is_overdue_only_while_it_makes_no_progress():
+    now_ms = 9 * DAY * 1000
+    first = BackupSchedule(FRIEND, DAY, 0, progressed_ms=now_ms - 3_600_000)
+    assert not first.is_overdue(now_ms)
+    assert first.is_overdue(now_ms + DAY * 1000)
+    assert first._replace(paused_ms=now_ms).is_overdue(now_ms)
+    assert first._replace(good_ms=0).is_overdue(now_ms)
