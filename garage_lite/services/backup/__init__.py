@@ -44,7 +44,14 @@ metadata, so a backup does not depend on how the block store arranges its files.
     file_restore   the job that copies objects into the running node
     file_operations the admin operations for these two
     healing        replaces the lost blocks of a single node from its backups
-    service        the running node's part: snapshots, the hold on blocks and the schedule
+    service        the running node's part: takes the owner's requests
+    destinations   its record of the scheduled destinations
+    dispatcher     starts and stops its jobs
+    priorities     decides which of them are active
+    runner         the scheduled jobs of one destination
+    jobs           their work
+    readers        keeps pruning from removing what is being read
+    time_left      estimates how long a job still takes
     operations     the admin operations
     remote         the RPC by which a command uses a running node as its source
     older_node     a running node of version 0.1.0 as a source
