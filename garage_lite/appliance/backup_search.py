@@ -21,6 +21,7 @@ from garage_lite.core.ports import Files
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.left_out import left_out_of, listed
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
 
@@ -60,6 +61,7 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
             size=each.size,
             is_complete=each.is_complete,
             members=len(each.members),
+            left_out=listed(left_out_of(each)),
         )
         for each in found.root.generations
     ] or [replace(place, problem=f"The first backup into {place.path} has not finished.")]

@@ -107,6 +107,8 @@ class VolumeState(NamedTuple):
     """False if even a cached file is opened by another program or machine, as on FUSE or NFS."""
     is_read_only: bool = False
     """Whether the file system, and not a missing permission, is why it is not `writable`."""
+    reserved_bytes: int = 0
+    """The free bytes that only root may use, if this process is root's."""
 
 
 class Files(Protocol):

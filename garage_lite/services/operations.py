@@ -12,6 +12,7 @@ _MODULES: Final = (
     "services.auto_update.operations",
     "services.backup.file_operations",
     "services.backup.operations",
+    "services.backup.space_operations",
     "services.certificates.operations",
     "services.dynamic_dns.operations",
     "services.friends.operations",

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from garage_lite.cli.shell.command import Positional, command, flag, value_option
+from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
 _DESTINATION: Final = Positional(
     "DEST", "A backup folder, https://SERVER/BUCKET/PREFIX or friend:NAME", kind="file"
@@ -13,7 +13,12 @@ _FORCE: Final = flag(
 BANDWIDTH: Final = value_option(
     "--bandwidth", "LIMIT", 'Bytes a second, for example 2M or "500K 08:00-23:00"'
 )
+LEAVE_OUT: Final = Option(
+    ("--leave-out",), "Do not back up this bucket there", "BUCKET", many=True, kind="bucket"
+)
 _SETTINGS: Final = (
+    LEAVE_OUT,
+    Option(("--include",), "Put a left-out bucket back", "BUCKET", many=True, kind="bucket"),
     flag("--encrypt", "Encrypt a new backup; one that is not in a folder always is"),
     value_option("--keep-last", "N", "Keep the N newest generations [3]"),
     value_option("--keep-daily", "N", "Keep one generation for each of N days [7]"),
@@ -88,6 +93,9 @@ COMMANDS: Final = (
         value_option("--every", "DURATION", "The interval, for example 6h [1d]"),
         flag("--add", "Add a further destination, instead of replacing the scheduled folder"),
         *_SETTINGS,
+        flag("--rotate", "This disk takes turns with others, here or in other rotated folders"),
+        value_option("--rotate-with", "DIR", "Rotate with this scheduled folder", kind="file"),
+        flag("--no-rotate", "Expect this disk to stay connected again"),
         flag("--off", "Turn the backups to DEST off, or all scheduled backups"),
         _FORCE,
         run="local.backup_schedule:schedule",

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from garage_lite.cli.grammar.backup import LEAVE_OUT
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
 _NAME: Final = Positional("NAME", "Your name for the friend")
@@ -25,6 +26,7 @@ COMMANDS: Final = (
         value_option("--name", "NAME", "Your name for the friend [that of the box]"),
         value_option("--space", "SIZE", "Space to offer in return [none]"),
         value_option("--bandwidth", "LIMIT", 'Bytes a second, for example "500K 08:00-23:00"'),
+        LEAVE_OUT,
         flag("--no-backup", "Do not schedule a backup yet"),
         run="local.friend:add",
     ),

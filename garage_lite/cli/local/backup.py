@@ -21,6 +21,7 @@ from garage_lite.cli.local.backup_location import (
 )
 from garage_lite.cli.local.backup_output import print_generations, showing_progress
 from garage_lite.cli.local.backup_schedule import list_on_node, verify_on_node
+from garage_lite.cli.local.backup_space import print_versions
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.run import with_node
@@ -37,16 +38,17 @@ from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
+from garage_lite.services.backup.left_out import BucketChanges, left_out_of, listed
 from garage_lite.services.backup.listing import generations_json
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.opening import NoBackup, describe
 from garage_lite.services.backup.remote import running_node, sparing_readers
-from garage_lite.services.backup.repository.backend import DestinationFull
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore import restore
-from garage_lite.services.backup.scheduled import changed_retention
+from garage_lite.services.backup.scheduled import changed_retention, old_versions
 from garage_lite.services.backup.source import BackupSource, stopped_node
 from garage_lite.services.backup.verify import verify
 from garage_lite.units import format_size
@@ -60,9 +62,11 @@ def _optional_path(path: str | None) -> str | None:
 
 def _contents(generation: Generation) -> str:
     summary = generation.summary
+    without = f", without {listed(left_out)}" if (left_out := left_out_of(generation)) else ""
     return (
         f"{format_count(summary.objects, 'object')} in {format_count(summary.buckets, 'bucket')}"
-        f" ({format_size(summary.object_bytes)}), as of {format_time(format_date(summary.made_ms))}"
+        f" ({format_size(summary.object_bytes)}{without}),"
+        f" as of {format_time(format_date(summary.made_ms))}"
     )
 
 
@@ -89,6 +93,10 @@ def create_backup(context: Context) -> None:
     generation, path = created.generation, location.address
     copied = f"Copied {created.copied_blocks} of {generation.summary.blocks} blocks"
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
+    if left_out := left_out_of(generation):
+        print(f"These buckets were left out: {listed(left_out)}.")
+    if context.values["leave_out"] or context.values["include"]:
+        print("If this destination is scheduled, its schedule keeps its own choice of buckets.")
     if not generation.is_complete:
         _print_lines(generation.problems)
         kept = _last_complete(created.root, path)
@@ -115,7 +123,7 @@ async def _create(
     )
     caches = None if context.flags.rpc_host else command_caches(host, context.config)
     location = replace(location, cache=caches)
-    old = None
+    old, buckets = None, BucketChanges(values["leave_out"] or (), values["include"] or ())
     if changes:
         with contextlib.suppress(NoBackup):
             old = (await describe(host, location)).root
@@ -140,15 +148,28 @@ async def _create(
                 force=values["force"],
                 check_all=values["verify"],
                 retention=retention if changes else None,
+                buckets=buckets,
             )
         return location, created, [] if context.flags.rpc_host else [*source.claimant.directories]
 
     try:
-        return await with_sound_cache(lambda: run(prune_first=False))
+        done = await with_sound_cache(lambda: run(prune_first=False))
     except DestinationFull:
         if old is None or not _drops_generations(old, retention):
+            await _expire_old_versions(host, location)
             raise
-    return await with_sound_cache(lambda: run(prune_first=True))
+        done = await with_sound_cache(lambda: run(prune_first=True))
+    await _expire_old_versions(host, location)
+    return done
+
+
+async def _expire_old_versions(host: Host, location: Location) -> None:
+    try:
+        found = await old_versions(host, location)
+    except BackupFailed as error:  # The backup itself is not affected.
+        print_warning(error.message)
+    else:
+        print_versions(None if found is None else found._asdict())
 
 
 def _drops_generations(root: Root, retention: Retention) -> bool:

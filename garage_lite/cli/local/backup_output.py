@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
+from garage_lite.cli.local.backup_space import names_of
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal
@@ -76,6 +77,8 @@ def print_generations(found: Mapping[str, Any]) -> None:
         maker = each["hostname"] + (f" ({each['nodes']} nodes)" if each["nodes"] > 1 else "")
         totals = str(each["buckets"]), str(each["objects"]), format_size(each["objectBytes"])
         state = "complete" if each["isComplete"] else "incomplete"
+        if left_out := each.get("leftOut"):
+            state += f"; left out: {names_of(left_out)}"
         rows.append(
             (format_time(each["madeAt"]), maker, *totals, format_size(each["bytes"]), state)
         )

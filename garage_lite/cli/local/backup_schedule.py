@@ -22,6 +22,13 @@ from garage_lite.cli.local.backup_output import (
     retention_text,
     showing_progress,
 )
+from garage_lite.cli.local.backup_space import (
+    given_buckets,
+    is_away,
+    names_of,
+    print_plan,
+    space_rows,
+)
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import parsed
@@ -47,6 +54,8 @@ async def schedule(context: Context, api: Api) -> None:
         "encrypt": values["encrypt"] or None,
         "retention": given_retention(context) or None,
         "bandwidth": values["bandwidth"],
+        **given_buckets(context),
+        **_given_rotation(context),
     }
     settings = {name: value for name, value in settings.items() if value is not None}
     if (settings or values["every"]) if values["off"] else address is None:
@@ -64,7 +73,20 @@ async def schedule(context: Context, api: Api) -> None:
         warn_unencrypted(address)
     interval = _interval(found["intervalSeconds"])
     print(printable(f"The node backs itself up into {found['destination']} every {interval}."))
+    print_plan(found)
     print("`garage-lite backup status` shows the progress.")
+
+
+def _given_rotation(context: Context) -> Json:
+    values = context.values
+    if values["no_rotate"] and (values["rotate"] or values["rotate_with"]):
+        raise CommandFailed("Pass --no-rotate without --rotate and --rotate-with.")
+    if values["rotate_with"] is not None:
+        other = address_of(values["rotate_with"])
+        return {"rotate": True, "rotateWith": other, "add": True}
+    if values["rotate"]:
+        return {"rotate": True, "add": True}
+    return {"rotate": False} if values["no_rotate"] else {}
 
 
 async def _turn_off(api: Api, address: str | None) -> None:
@@ -134,6 +156,11 @@ async def run_now(context: Context, api: Api) -> int:
     address = None if text is None else address_of(text)
     found = await _start_and_wait(api, "StartBackup", address)
     _print_status(found)
+    asked = [
+        each for each in found.get("destinations", ()) if address in (None, each["destination"])
+    ]
+    if asked and all(map(is_away, asked)):
+        raise CommandFailed("No backup was made, because the rotated disk is not connected.")
     return _exit_code(_of(found, address) or found)
 
 
@@ -248,6 +275,8 @@ def _print_status(found: Json) -> None:
         state = {**next(iter(destinations), {}), **found}
         blocks = [_state_rows(state, planned, planned and planned["folder"])]
         blocks[0] += [row for each in destinations for row in _setting_rows(each)]
+    if buckets := found.get("inNoBackup"):
+        blocks[-1].append(("In no backup:", names_of(buckets)))
     if found["unavailableReason"] is not None:
         blocks[-1].append(("Unavailable:", found["unavailableReason"]))
     for number, rows in enumerate(blocks):
@@ -287,7 +316,7 @@ def _setting_rows(destination: Json) -> list[Row]:
     keeps = retention_text(destination["retention"])
     if destination["suggestsHistory"]:
         keeps += " (to keep more, see `garage-lite backup schedule --help`)"
-    rows: list[Row] = [("Keeps:", keeps)]
+    rows: list[Row] = [("Keeps:", keeps), *space_rows(destination)]
     if not destination["isPassphraseConfirmed"]:
         rows.append(("Encrypted:", "yes; confirm its passphrase with `garage-lite backup confirm`"))
     elif destination["isEncrypted"]:

@@ -10,6 +10,13 @@ from typing import Any
 
 from garage_lite.cli.local.backup_location import absolute_path, announce_wait
 from garage_lite.cli.local.backup_schedule import set_destination
+from garage_lite.cli.local.backup_space import (
+    estimate,
+    given_buckets,
+    need_text,
+    offer_text,
+    warn_of_small_offer,
+)
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import parsed, read_file
@@ -35,7 +42,10 @@ def _space(text: str | None) -> int:
 async def invite(context: Context, api: Api) -> None:
     values = context.values
     if values["space"] is None:
-        raise CommandFailed("Say how much space you offer, such as --space 200GB, or --space none.")
+        advice = f" {offer_text(found, 200 * 10**9)}" if (found := await estimate(api)) else ""
+        raise CommandFailed(
+            f"Say how much space you offer, such as --space 200GB, or --space none.{advice}"
+        )
     request = {"name": values["name"], "space": _space(values["space"])}
     if (duration := values["expires_in"]) is not None:
         request["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
@@ -53,6 +63,11 @@ async def invite(context: Context, api: Api) -> None:
     option = "" if request["space"] else " --space SIZE"
     print(f"Send this to {made['name']}, to paste into the console or to run:")
     print(f"\n    garage-lite friend add {made['code']}{option}\n")
+    if found := await estimate(api):
+        if request["space"]:
+            print(offer_text(found, request["space"]))
+        if found["bytes"]:
+            print(need_text(found))
     print(f"Anyone who has it can use it once, until {format_time(made['expiresAt'])}.")
     print(f"To withdraw it: garage-lite friend remove {made['name']} --yes")
 
@@ -63,19 +78,26 @@ async def add(context: Context, api: Api) -> None:
     if text == "-":
         text = decode_or_guess(read_file("-", 64 * 1024, stdin=True))[0]
     code, space = codes.decode(text), _space(values["space"])
-    settings: Json = {"add": True}
+    settings: Json = {"add": True, **given_buckets(context)}
     if values["bandwidth"] is not None:
         settings["bandwidth"] = normal_bandwidth(values["bandwidth"])
+    if values["leave_out"] and values["no_backup"]:
+        raise CommandFailed("--leave-out needs a backup. Give it to `backup schedule` later.")
+    found = await estimate(api, values["leave_out"])
     request = {"code": code.encode(), "name": values["name"], "space": space}
     friend = await api.call("AddFriend", request, named=False)
     name, there = friend["name"], friend["there"]
     print(f"{name} is now a friend of this box.")
     if space:
         print(f"{name} has {format_size(space)} here.")
+        if found:
+            print(offer_text(found, space))
     if there is None:
         return
     if there["space"] is not None:
         print(f"You have {format_size(there['space'])} there.")
+        if found:
+            warn_of_small_offer(found, there["space"])
     later = f"To back up there: garage-lite backup schedule friend:{name} --add"
     if not values["no_backup"]:
         try:

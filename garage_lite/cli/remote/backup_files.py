@@ -28,7 +28,10 @@ async def browse(context: Context, api: Api) -> None:
     found = await api.call("BrowseBackup", request, named=False)
     print(f"Generation of {format_time(found['madeAt'])}")
     if bucket is None:
-        listed = sorted((", ".join(each["names"]), each["id"][:16]) for each in found["buckets"])
+        listed = sorted(
+            (", ".join(each["names"]), each["id"][:16] + " (left out)" * each.get("isLeftOut", 0))
+            for each in found["buckets"]
+        )
         print_table([("Bucket", "ID"), *listed])
         return
     request["to"] = found["madeAt"]  # in case a run adds a generation

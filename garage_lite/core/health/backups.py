@@ -249,6 +249,8 @@ class BackupSchedule(NamedTuple):
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether to start a run. Recorded times in the future do not delay it."""
+        if self.is_away:
+            return False
         failures = int(self.failure is not None)
         last_ms = self.failure.at_ms if self.failure else self.good_ms
         rule = Schedule(self.interval_s, retry_first_s=RETRY_SECONDS)
@@ -259,12 +261,29 @@ class BackupSchedule(NamedTuple):
             return False
         return abs(now_ms - self.progressed_ms) <= 2000 * PROGRESS_SECONDS
 
+    @property
+    def _allowed_ms(self) -> int:
+        return 1000 * (self.interval_s + max(self.interval_s // 2, GRACE_SECONDS_MIN))
+
+    @property
+    def _good_or_since_ms(self) -> int:
+        return self.since_ms if self.good_ms is None else self.good_ms
+
     def is_overdue(self, now_ms: int) -> bool:
-        """A first backup is not overdue while it makes progress, however long it takes."""
+        """A first backup is not overdue while it makes progress, however long it takes. This
+        ignores other rotated disks; see `BackupRecord.is_overdue`."""
         if self.good_ms is None and self.is_progressing(now_ms):
             return False
-        allowed_s = self.interval_s + max(self.interval_s // 2, GRACE_SECONDS_MIN)
-        return now_ms > (self.since_ms if self.good_ms is None else self.good_ms) + 1000 * allowed_s
+        return now_ms > self._good_or_since_ms + self._allowed_ms
+
+    @property
+    def oldest_disk_ms(self) -> int:
+        """The time of the last backup on that of its disks which has waited longest."""
+        return min((at_ms for _, at_ms in self.disks), default=self._good_or_since_ms)
+
+    def is_away_too_long(self, now_ms: int) -> bool:
+        allowed_ms = max(1000 * AWAY_SECONDS_MAX, 2 * self._allowed_ms)
+        return self.is_rotated and now_ms > self.oldest_disk_ms + allowed_ms
 
     @property
     def is_checked(self) -> bool:
@@ -275,7 +294,7 @@ class BackupSchedule(NamedTuple):
 
     def is_sample_due(self, now_ms: int) -> bool:
         """A server is first checked at once, to show that it returns what it has accepted."""
-        if not self.is_checked:
+        if not self.is_checked or self.is_away:
             return False
         if self.verification is None and self.check is None and not self.is_folder:
             return True
@@ -314,6 +333,13 @@ class BackupRecord:
 
     def find(self, address: str) -> BackupSchedule | None:
         return next((each for each in self.destinations if each.address == address), None)
+
+    def is_overdue(self, schedule: BackupSchedule, now_ms: int) -> bool:
+        """A rotated folder is overdue only if all of them are, or one of its disks stays away."""
+        if not schedule.is_rotated:
+            return schedule.is_overdue(now_ms)
+        is_any_current = any(e.is_rotated and not e.is_overdue(now_ms) for e in self.destinations)
+        return not is_any_current or schedule.is_away_too_long(now_ms)
 
     def run_of(self, address: str) -> int:
         found = self.find(address)

@@ -18,7 +18,12 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.services.backup.copied_rows import CopiedRows
-from garage_lite.services.backup.export_source import WHERE, BackupExportSource, open_rows
+from garage_lite.services.backup.export_source import (
+    WHERE,
+    BackupExportSource,
+    open_rows,
+    refuse_left_out,
+)
 from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
@@ -74,6 +79,7 @@ async def list_folder(
     """List a bucket as S3 does with the delimiter "/". Raises ExportFailed or GarageLiteError."""
     async with open_rows(repository, generation) as rows:
         page = Page(await in_thread(find_bucket, rows, name, WHERE))
+        refuse_left_out(repository, generation, page.bucket)
         if not isinstance(rows, CopiedRows):
             await _fill(page, partial(in_thread, _first_row, rows), prefix, start)
             return page

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Collection
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -32,6 +32,7 @@ from garage_lite.services.backup.format1 import convert
 from garage_lite.services.backup.generations import commit_generations, prune_repository
 from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.left_out import BucketChanges, in_history, last_choice, left_out_of
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, claim_repository
 from garage_lite.services.backup.repair import Repair, VerifyLater
@@ -51,6 +52,7 @@ from garage_lite.services.backup.repository.tables import (
     write_manifest,
 )
 from garage_lite.services.backup.source import BackupSource
+from garage_lite.services.backup.space import require_space
 from garage_lite.services.backup.staging import Staging
 
 log = logging.getLogger(__name__)
@@ -81,23 +83,26 @@ async def create(
     check_all: bool = False,
     retention: Retention | None = None,
     may_create: bool = True,
-    left_out: Collection[BucketId] = (),
+    buckets: BucketChanges = BucketChanges(),  # noqa: B008
     verify_later: VerifyLater | None = None,
 ) -> Created:
     """Add a generation to the backup at `location`, and return once it is durable.
 
     `check_all` reads all that the backup already has and replaces what is damaged. See `Repair`
-    for `verify_later`. `retention` replaces the backup's policy. The buckets
-    in `left_out` are saved without their contents. See
+    for `verify_later`. `retention` replaces the backup's policy. `buckets`
+    changes which are left out; see `BackupSource.left_out`. See
     `claim_repository` for `force` and `may_create`. The result may be incomplete; see
     `Generation.problems`. Raises GarageLiteError, and every generation that the policy keeps is
     then still whole.
     """
     claimant, address = source.claimant, location.address
+    if any(buckets):  # A wrong name must change nothing.
+        await source.left_out(address, (), buckets)
     async with (
         claim_repository(host, location, claimant, force=force, create=may_create) as repository,
         contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer,
     ):
+        left_out = await source.left_out(address, last_choice(repository.root), buckets)
         await _compare(source, address, repository.root)
         report(Progress("snapshot"))
         await source.begin(address, repository.mount or None)
@@ -119,9 +124,8 @@ async def create(
         if repository.seen != seen:
             await source.committed(address, repository.seen)
     if generation.is_complete:
-        await source.succeeded(
-            GoodBackup(summary.made_ms, address, summary.objects, generation.size)
-        )
+        good = GoodBackup(summary.made_ms, address, summary.objects, generation.size)
+        await source.succeeded(good._replace(left_out=tuple(left_out_of(generation))))
     return Created(repository.root, run.copied_blocks, copied_bytes)
 
 
@@ -145,7 +149,7 @@ class _Run:
     repository: Repository
     writer: BlobWriter
     report: Report
-    left_out: Collection[BucketId]
+    left_out: Mapping[bytes, str]
     retention: Retention | None
     copied_blocks: int = 0
 
@@ -173,11 +177,13 @@ class _Run:
     async def _write(self, changes: Changes | None) -> Generation:
         source, repository, blobs = self.source, self.repository, self.repository.blobs
         await self.writer.flush()
-        staging = await blobs.scratch.run(Staging, blobs.scratch.db, blobs.has, self.left_out)
+        left_out = [BucketId(each) for each in self.left_out]
+        staging = await blobs.scratch.run(Staging, blobs.scratch.db, blobs.has, left_out)
         copy = Copy(source, self.writer, staging, self.report, changes)
         await copy.stage()
         # Up to here, little or nothing has been sent. This much follows, before compression:
         wanted_bytes = copy.wanted_bytes + staging.lacking_bytes
+        await require_space(source, repository, copy.wanted_bytes)
         tables = None
         is_first = all(each.is_checkpoint for each in repository.root.generations)
         if is_first and wanted_bytes >= _CHECKPOINT_PACKS * TARGET_BYTES[Kind.DATA]:
@@ -216,7 +222,7 @@ class _Run:
             totals.blocks,
             origin.run,
         )
-        left_out = sorted(bucket.hex() for bucket in staging.buckets.intersection(self.left_out))
+        left_out = {b: name for b, name in self.left_out.items() if b in staging.buckets}
         return Generation(
             summary,
             manifest,
@@ -225,7 +231,7 @@ class _Run:
             lost,
             [*origin.problems, *problems],
             list(self.source.claimant.members),
-            origin.history | ({"left_out": left_out} if left_out else {}),
+            origin.history | in_history(left_out),
         )
 
 

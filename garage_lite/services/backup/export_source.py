@@ -30,6 +30,7 @@ from garage_lite.services.backup.copied_rows import CopiedRows
 from garage_lite.services.backup.format1 import extract_metadata
 from garage_lite.services.backup.generations import settings_of
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.left_out import absence
 from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.planned_reads import REQUESTS_MAX, read_together
 from garage_lite.services.backup.repository.backend import BackupDamaged
@@ -187,6 +188,7 @@ async def backup_source(
         try:
             rows = await stack.enter_async_context(open_rows(repository, generation))
             bucket = await in_thread(find_bucket, rows, name, WHERE)
+            refuse_left_out(repository, generation, bucket)
             listed = in_bucket(Table.OBJECT, bucket) + escape(prefix) + KEY_END * is_one_key
             if isinstance(rows, CopiedRows):
                 start = listed if after is None else rowkeys.object_prefix(bucket, after)
@@ -214,6 +216,12 @@ async def backup_source(
         else:
             facts.damage += [f"The backup is incomplete. {e}." for e in generation.problems[:1]]
         yield source
+
+
+def refuse_left_out(repository: Repository, generation: Generation, bucket: BucketId) -> None:
+    """Raise ExportFailed for a bucket that would wrongly seem empty."""
+    if (reason := absence(repository.root, generation, bucket)) is not None:
+        raise ExportFailed(reason)
 
 
 async def _extracted_rows(

@@ -73,6 +73,7 @@ async def browse(context: AdminContext, fields: AdminFields) -> Any:
     await asyncio.to_thread(importlib.import_module, f"{__package__}.browsing")
     from garage_lite.services.backup.browsing import list_buckets, list_folder
     from garage_lite.services.backup.generations import choose
+    from garage_lite.services.backup.left_out import left_out_of
     from garage_lite.services.export.source import ExportFailed
 
     try:
@@ -81,7 +82,9 @@ async def browse(context: AdminContext, fields: AdminFields) -> Any:
             made = {"madeAt": format_date(generation.summary.made_ms)}
             if bucket is None:
                 found = (await list_buckets(repository, generation)).items()
-                return made | {"buckets": [{"id": one.hex(), "names": n} for one, n in found]}
+                out = left_out_of(generation)
+                buckets = [{"id": b.hex(), "names": n, "isLeftOut": b in out} for b, n in found]
+                return made | {"buckets": buckets}
             page = await list_folder(repository, generation, bucket, prefix.encode(), start)
     except (BackupFailed, ExportFailed) as error:
         raise bad_request(str(error)) from error

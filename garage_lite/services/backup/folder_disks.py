@@ -51,6 +51,11 @@ class FolderDisks:
         self.keep_only([each for each in addresses if each != address])
         self.keep_only(addresses)
 
+    def is_missing(self, address: str) -> bool:
+        """Return whether the disk of a scheduled folder was absent when it was last looked at."""
+        disk = self._scheduled.get(address)
+        return disk is not None and Cause.MISSING in disk.health.causes
+
     def refuses_writes(self, address: str) -> bool:
         """Return whether the disk of a scheduled folder is known to be full or read-only."""
         disk = self._scheduled.get(address)

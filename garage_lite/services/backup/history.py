@@ -5,7 +5,8 @@ than the node's shows such a loss, because the node was restored from something 
 records what this needs in its `history`:
 
     sequence   the number of the newest metadata record, or 0 for a cluster
-    restored   the node's last restore, as [time of the restored backup, random id], or null
+    restored   the node's last restore, as [time of the restored backup, random id], or null.
+               The ids of the buckets that the restored backup had left out may follow, in hex.
     losses     the unaccepted losses, as [kind, time, details], which a restore records again
 """
 
@@ -41,12 +42,15 @@ class Saved(NamedTuple):
     run: int
     sequence: int
     restored: list[Any] | None
+    left_out: Sequence[str] = ()
+    """The hex ids of the buckets that it lacks."""
 
     @classmethod
     def of(cls, generation: Generation) -> Saved:
         summary, history = generation.summary, generation.history
         run = 0 if generation.members else summary.run  # It may be another member's number.
-        return cls(summary.made_ms, run, history.get("sequence", 0), history.get("restored"))
+        sequence, restored = history.get("sequence", 0), history.get("restored")
+        return cls(summary.made_ms, run, sequence, restored, history.get("left_out", ()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +85,19 @@ class NodeHistory:
             or (restored not in (None, saved.restored) and saved.made_ms > restored[0])
         )
 
+    def left_out(self, address: str) -> Sequence[bytes] | None:
+        """Return the buckets that a destination's schedule leaves out, or None without one."""
+        schedule = BackupRecord.load(self._get).find(address)
+        return None if schedule is None else schedule.left_out
+
+    def unrestored(self, saved: Saved) -> set[bytes]:
+        """Return the buckets that the node's restore has left empty, but that a backup from before
+        it may hold. It is empty once the owner has accepted a loss since."""
+        restored = self._json(RESTORED_STATE)
+        if restored in (None, saved.restored) or (self._json(ACCEPTED_STATE) or 0) > restored[0]:
+            return set()
+        return {bytes.fromhex(each) for each in restored[2:] if each not in saved.left_out}
+
     def describe(self, sequence: int, found: Sequence[Loss]) -> tuple[dict[str, Any], list[str]]:
         """Return the history of a new generation, and the problems that make it incomplete."""
         losses = [loss for loss in found if loss.kind is not LossKind.REPAIRED]
@@ -99,7 +116,8 @@ def _words(loss: Loss) -> str:
 
 
 def restored_state(generation: Generation, token: bytes) -> bytes:
-    return json.dumps([generation.summary.made_ms, token.hex()]).encode()
+    left_out = generation.history.get("left_out", ())
+    return json.dumps([generation.summary.made_ms, token.hex(), *left_out]).encode()
 
 
 def saved_losses(generation: Generation) -> list[Loss]:

@@ -91,6 +91,11 @@ class Host:
             path = parent_of(path)
         return path
 
+    def file_stamp(self, path: str) -> object:
+        """Return a value that changes when a file is replaced. It reads no data. Raises OSError."""
+        found = os.stat(path)
+        return found.st_dev, found.st_size, found.st_mtime_ns
+
     def may_write(self, directory: str) -> bool:
         return os.access(directory, os.W_OK | os.X_OK)
 

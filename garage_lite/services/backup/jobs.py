@@ -20,12 +20,13 @@ from garage_lite.core.health.backups import (
     Verification,
 )
 from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
-from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.rotation import with_disk
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.repair import VerifyLater
     from garage_lite.services.backup.repository.root import Root
-    from garage_lite.services.backup.scheduled import Finding
+    from garage_lite.services.backup.scheduled import Destination, Finding
     from garage_lite.services.backup.source import BackupSource
 
 log = logging.getLogger(__name__)
@@ -47,7 +48,12 @@ async def back_up(
         # First, because this frees space on a destination that is full.
         root = await destination.set_retention(schedule.retention)
         await known.note(partial(with_root, address, root))
-    root, copied_bytes = await destination.back_up(source(), report, verify_later)
+    try:
+        root, copied_bytes = await destination.back_up(source(), report, verify_later)
+    except DestinationFull:
+        await _expire_old_versions(known, destination, address)
+        raise
+    await _expire_old_versions(known, destination, address)
     await known.note(partial(with_root, address, root))
     if found := root.generations[0].problems:
         # The message is shortened, so the advice goes before the names of the objects.
@@ -56,6 +62,14 @@ async def back_up(
     if (last := schedule.verification) and last.error is not None and not last.is_sample:
         await known.note_fields(address, verification=None)  # it describes an earlier state
     log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
+
+
+async def _expire_old_versions(known: Destinations, destination: Destination, address: str) -> None:
+    """The owner may turn versioning on, or change the rules, at any time."""
+    try:
+        await known.note_fields(address, old_versions=await destination.expire_old_versions())
+    except BackupFailed as error:  # The next run asks again.
+        log.warning("%s", error.message)
 
 
 async def verify(known: Destinations, address: str, report: Report, *, sample: bool) -> None:
@@ -113,6 +127,8 @@ async def follow_command(known: Destinations, address: str) -> None:
 
 def with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
     """Record what a destination keeps, unless the owner has chosen something else meanwhile."""
+    if root.generations:
+        record = with_disk(address, root, root.generations[0].summary.made_ms, record)
     record, found = record.changed(address, generations=len(root.generations)), record.find(address)
     if found is None or (found.is_retention_pending and found.retention != root.retention):
         return record

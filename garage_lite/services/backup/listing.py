@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from garage_lite.services.backup.left_out import buckets_json, left_out_of
 from garage_lite.services.backup.opening import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
 from garage_lite.web.admin.protocol.fields import format_date
@@ -30,6 +31,7 @@ def generations_json(found: Description) -> dict[str, Any]:
                 "bytes": each.size,
                 "isComplete": each.is_complete,
                 "problems": each.problems,
+                "leftOut": buckets_json(left_out_of(each)),
             }
             for each in found.root.generations
         ],

@@ -117,11 +117,21 @@ class Claimant:
     members: Sequence[str] = ()
     """The hex ids of the cluster's nodes. It is empty for a single node."""
     seen: Mapping[str, Seen] = field(default_factory=dict)
-    """By address."""
+    """By address, and by `disk_key` for the backups that a folder held before."""
 
-    def seen_at(self, address: str) -> Seen | None:
-        seen = self.seen.get(address)
-        return None if seen is None else Seen(*seen)
+    def seen_at(self, address: str, backup: str = "") -> Seen | None:
+        """Return what was last written to the backup with this id there, or else to any."""
+        if (found := self.seen.get(address)) is None:
+            return None
+        last, earlier = Seen(*found), self.seen.get(disk_key(address, backup))
+        if earlier is None or last.id == backup:
+            return last
+        return Seen(*earlier)._replace(is_encrypted=last.is_encrypted)
+
+
+def disk_key(address: str, backup: str) -> str:
+    """Return a name for one of the backups that take turns in a folder. It is no valid address."""
+    return f"{address}\0{backup}"
 
 
 def is_remote(text: str) -> bool:

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import MIB
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.location import Seen
+from garage_lite.services.backup.location import Seen, disk_key
 
 log = logging.getLogger(__name__)
 
@@ -48,6 +48,10 @@ def known_roots(host: Host, metadata_dir: str) -> dict[str, Seen]:
 def remember_root(host: Host, metadata_dir: str, address: str, seen: Seen) -> None:
     """Record `Repository.seen` after a commit."""
     known = known_roots(host, metadata_dir)
+    last = known.get(address)
+    if last is not None and last.id != seen[0] and address.startswith("/"):  # disks take turns
+        known.pop(disk_key(address, seen[0]), None)
+        known[disk_key(address, last.id)] = last
     _remember(host, metadata_dir, ROOTS_NAME, known, address, Seen(*seen))
 
 

@@ -7,7 +7,7 @@ files are copied to a temporary directory and read there.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from garage_lite.core.block.format import StoredBlock
@@ -19,6 +19,7 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.services.backup.format1 import METADATA_FILE, write_at
 from garage_lite.services.backup.history import NodeHistory, Saved
 from garage_lite.services.backup.host import Host, InThread
+from garage_lite.services.backup.left_out import BucketChanges, from_older_node
 from garage_lite.services.backup.location import Claimant, Seen
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Summary
@@ -40,6 +41,11 @@ class OlderNodeSource(SnapshotRows):
         self.claimant = claimant
         self._host, self._call, self._run, self._stack = host, call, run, stack
         self._saved: Saved | None = None
+
+    async def left_out(
+        self, address: str, last: Collection[bytes], changes: BucketChanges
+    ) -> dict[bytes, str]:
+        return from_older_node(changes)
 
     async def compare(self, address: str, saved: Saved) -> bool:
         """This node can't record a loss, so `begin` refuses a backup that is ahead of it."""

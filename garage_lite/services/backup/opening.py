@@ -26,6 +26,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
     DestinationFull,
+    KnowsSpace,
     WrongPassphrase,
 )
 from garage_lite.services.backup.repository.blobs import READS_MAX, Blobs, open_blobs
@@ -78,6 +79,7 @@ class _Destination:
     ) -> None:
         self.host, self.location, self.run = host, location, run
         self.s3 = s3
+        self._space = backend if isinstance(backend, KnowsSpace) else None
         self.folder = backend if isinstance(backend, FolderBackend) else None
         self.backend = paced(backend, location, host.clock)
         if location.waiting is not None:
@@ -89,6 +91,9 @@ class _Destination:
 
     def _derive_keys(self, wrapped: WrappedKey) -> Keys | None:
         return Keys.unwrap(wrapped, self.location.passphrase or "")
+
+    async def free_bytes(self) -> int | None:
+        return None if self._space is None else await self._space.free_bytes()
 
     async def read_copies(self) -> dict[str, bytes | None]:
         return dict(zip(_COPIES, await gather_or_cancel(map(self._read, _COPIES)), strict=True))
@@ -194,6 +199,10 @@ class Repository:
         if self.folder is not None:
             await self.folder.wait_for_readers()
 
+    async def free_bytes(self) -> int | None:
+        """See `KnowsSpace`."""
+        return await self._destination.free_bytes()
+
     async def has_changed(self) -> bool:
         """Return whether another writer has been at work. Only a folder's lock prevents that."""
         destination = self._destination
@@ -207,7 +216,7 @@ class Repository:
         claimant, entropy = self._claimant, self.host.entropy
         assert claimant is not None, "the backup was opened only for reading"
         own = self.root.id or entropy.token(16).hex()
-        seen = claimant.seen_at(self.location.address) or Seen(own, 0)
+        seen = claimant.seen_at(self.location.address, own) or Seen(own, 0)
         sequence = max(self.root.sequence, seen.sequence if seen.id == own else 0) + 1
         root = replace(root, id=own, sequence=sequence, owner=claimant.owner)
         data = await self.run(encode_root, root, self.keys, entropy.token)
@@ -414,6 +423,12 @@ class Description:
         if not self.root.generations:
             raise _unfinished(self.address)
         return self.root.generations[0]
+
+
+async def free_bytes(host: Host, location: Location) -> int | None:
+    """See `KnowsSpace`."""
+    async with _connect(host, location) as destination:
+        return await destination.free_bytes()
 
 
 async def describe(host: Host, location: Location) -> Description:

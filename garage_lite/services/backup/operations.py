@@ -18,6 +18,7 @@ from garage_lite.core.health.backups import (
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.priorities import Kind
 from garage_lite.services.backup.service import BackupService
+from garage_lite.services.backup.space_operations import named_buckets, space_json
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
@@ -67,6 +68,10 @@ def _options(fields: AdminFields) -> ScheduleOptions:
         region=fields.optional_text("region"),
         bandwidth=fields.optional_text("bandwidth"),
         retention=fields.inner("retention", _retention) or {},
+        leave_out=tuple(fields.texts("leaveOut")),
+        include=tuple(fields.texts("include")),
+        is_rotated=fields.flag("rotate") if fields.has("rotate") else None,
+        rotated_with=fields.optional_text("rotateWith"),
     )
 
 
@@ -143,11 +148,15 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "lastVerification": _verification(
             max(verifications, key=lambda each: (each.error is not None, each.at_ms), default=None)
         ),
-        "isOverdue": any(each.is_overdue(now_ms) for each in destinations),
+        "isOverdue": any(backups.record.is_overdue(each, now_ms) for each in destinations),
         "isRunning": backups.is_running,
         "progress": _progress(backups.progress),
         "unavailableReason": backups.refusal,
-        "destinations": [_destination(backups, each, now_ms) for each in destinations],
+        "destinations": [
+            _destination(backups, each, now_ms) | space_json(context, each, now_ms)
+            for each in destinations
+        ],
+        "inNoBackup": named_buckets(context, backups.record.in_no_backup()),
     }
 
 
@@ -172,7 +181,7 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         "lastError": _failure(schedule.failure),
         "lastVerification": _verification(schedule.verification),
         "check": _check(schedule),
-        "isOverdue": schedule.is_overdue(now_ms),
+        "isOverdue": backups.record.is_overdue(schedule, now_ms),
         "state": runner.state,
         "progress": _progress(runner.progress),
         "restoreProgress": _progress(backups.dispatcher.restore_progress(address)),

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -35,6 +35,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.left_out import BucketChanges, from_older_node
 from garage_lite.services.backup.location import Claimant, Location, Seen
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.priorities import Claim
@@ -160,8 +161,17 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
                 raise
         case ["reserve", str()]:
             return None
-        case ["compare", str() as address, [int(), int(), int(), list() | None] as saved]:
-            return await source.compare(address, Saved(*saved))
+        case ["left out", str() as address, list() as last, [list() as more, list() as fewer]] if (
+            _are_ids(last) and all(isinstance(each, str) for each in (*more, *fewer))
+        ):
+            try:
+                return list(
+                    (await source.left_out(address, last, BucketChanges(more, fewer))).items()
+                )
+            except InvalidArgument as error:  # That would mean that the node is too old.
+                raise BackupFailed(error.message) from error
+        case ["compare", str() as address, [int(), int(), int(), list() | None] as saved, *ids]:
+            return await source.compare(address, Saved(*saved)._replace(left_out=ids))
         case ["begin", str() as address, str() | None as mount]:
             return await source.begin(address, mount)
         case ["rows", bytes() as start, bytes() as end] if start:
@@ -219,6 +229,7 @@ class _RemoteSource:
         self._session: bytes | None = None
         self._lost: GarageLiteError | None = None
         self.is_reserved = False
+        self._knows_left_out = True
 
     async def call(self, *request: Any, seconds: float = _CALL_SECONDS) -> Any:
         """Return the response, or the header and content of a stream. Raises BackupFailed."""
@@ -291,8 +302,20 @@ class _RemoteSource:
     async def _unpacked(self, *request: Any) -> Any:
         return msgpack.unpackb((await self.call(*request))[1])
 
+    async def left_out(
+        self, address: str, last: Collection[bytes], changes: BucketChanges
+    ) -> dict[bytes, str]:
+        try:
+            return dict(await self.call("left out", address, list(last), [*map(list, changes)]))
+        except BackupFailed as error:
+            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+                raise
+        self._knows_left_out = False
+        return from_older_node(changes)
+
     async def compare(self, address: str, saved: Saved) -> bool:
-        return bool(await self.call("compare", address, list(saved)))
+        ids = saved.left_out if self._knows_left_out else ()
+        return bool(await self.call("compare", address, list(saved[:4]), *ids))
 
     async def begin(self, address: str, mount: str | None) -> None:
         await self.call("begin", address, mount)

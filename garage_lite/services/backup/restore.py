@@ -55,6 +55,7 @@ from garage_lite.services.backup.host import (
     parent_of,
     threads,
 )
+from garage_lite.services.backup.left_out import restore_notes
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
@@ -121,6 +122,7 @@ async def restore(
             if generation.members:
                 settings = for_new_cluster(host, settings)
             plan = await run(plan_restore, host, settings, destination)
+            plan.notes += restore_notes(generation)
             secrets = f"{plan.metadata_dir}/{SECRETS_NAME}"
             if location.passphrase and (content := plan.files.get(secrets)):
                 plan.files[secrets] = with_confirmed(content, location.passphrase)

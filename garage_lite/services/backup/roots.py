@@ -166,7 +166,7 @@ def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Loc
     Elsewhere, that is accepted only if it is new or another member of the cluster has written it.
     """
     address = location.address
-    if (seen := claimant.seen_at(address)) is None:
+    if (seen := claimant.seen_at(address, found.root.id if found else "")) is None:
         return
     if found is None and not location.is_folder:
         raise BackupFailed(

@@ -32,6 +32,7 @@ from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import DestinationFull, DestinationUnreachable
+from garage_lite.services.backup.rotation import Rotation
 from garage_lite.services.backup.time_left import Meter, amount_text
 
 log = logging.getLogger(__name__)
@@ -80,6 +81,7 @@ class Runner:
         self._claims: dict[Kind, Claim] = {}
         self._is_present = False
         """Whether the folder was there when last seen. A disk may return while the node is off."""
+        self._rotation = Rotation(known, self.address)
         self._good_ms = schedule.good_ms
         self._checked_s = self._now_s()
         self._rest_until_s = self._locked_until_s = self._retry_s = 0.0
@@ -169,6 +171,8 @@ class Runner:
 
     def _is_run_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:
         is_new_policy = schedule.is_retention_pending and schedule.failure is None
+        if schedule.is_away:
+            return False
         is_retry = schedule.is_unfinished and self._now_s() >= self._retry_s
         return is_new_policy or (now_ms is not None and (is_retry or schedule.is_due(now_ms)))
 
@@ -256,6 +260,7 @@ class Runner:
     async def _end_run(self, error: str | None) -> None:
         known, attempt, now_s = self._known, self._attempt, self._now_s()
         self._is_present, self._rest_until_s = True, now_s + POLL_SECONDS
+        is_away = error is not None and await self._rotation.note_if_away()
         if (schedule := known.record.find(self.address)) is None:
             return
         has_ended = error is None or issubclass(attempt.error, jobs.Incomplete | DestinationFull)
@@ -267,9 +272,10 @@ class Runner:
         self._retry_s = now_s + backoff(self._retries, *_RETRY_SECONDS) if is_retried else math.inf
         self._good_ms, failure = schedule.good_ms, schedule.failure
         fields: dict[str, Any] = {"is_unfinished": not has_ended and (has_copied or is_outage)}
+        fields["is_away"] = is_away
         if has_ended:
             fields["progressed_ms"] = None
-        if error is not None:
+        if error is not None and not is_away:
             new = FailedRun(known.host.clock.now_ms(), error[:MESSAGE_CHARS_MAX])
             # The early retries of an outage write nothing, so that the node's disk can sleep.
             is_early = not (Kind.RUN in self._requested or schedule.is_due(new.at_ms))
@@ -309,6 +315,13 @@ class Runner:
         is_there = await folder.is_folder_there()
         if self.job is not job:  # A job has started meanwhile, and will know better.
             return
+        if before.is_rotated:
+            if not is_there and await self._rotation.note_if_away():
+                return
+            if await self._rotation.note_return(before):
+                self._requested.add(Kind.RUN)
+                self._changed()
+                return
         if refused_writes and not known.disks.refuses_writes(address):
             self._is_present = False
         if before.failure is not None:

@@ -57,7 +57,16 @@ async def node_source(
         node.state.get, lambda: node.metadata.position[1], lambda: node.losses.open
     )
     changes = node.losses.record, note, node.storage.keyring.mark_saved
-    parts = NodeParts(host, node.config, node.key, hostname, console_directory, history, *changes)
+    parts = NodeParts(
+        host,
+        node.config,
+        node.key,
+        hostname,
+        console_directory,
+        history,
+        *changes,
+        node.catalog.buckets,
+    )
     async with threads(1, metadata_disk(node)) as (run, stack):
         if claimant.members:
             yield ClusterSource(parts, claimant, run, node)

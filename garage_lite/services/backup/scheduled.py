@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding, InvalidArgument
@@ -20,6 +20,7 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MIN,
     BackupSchedule,
     CheckPass,
+    OldVersions,
     PassphraseRequired,
     Progress,
     ScheduleOptions,
@@ -42,7 +43,7 @@ from garage_lite.services.backup.repository.backend import (
     WrongPassphrase,
 )
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
-from garage_lite.services.backup.repository.root import Root
+from garage_lite.services.backup.repository.root import ROOT, Root
 from garage_lite.services.backup.running import metadata_disk, node_claimant
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
@@ -52,6 +53,7 @@ from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 log = logging.getLogger(__name__)
 
 Save = Callable[[CheckPass], Awaitable[None]]
+T = TypeVar("T")
 _TEXT_CHARS_MAX: Final = 1024
 
 
@@ -128,6 +130,14 @@ def retention_fields(
     }
 
 
+async def old_versions(host: Host, location: Location) -> OldVersions | None:
+    if not location.address.startswith("http"):
+        return None
+    from garage_lite.services.backup.backends.versioning import expire_old_versions
+
+    return await expire_old_versions(location, host.clock)
+
+
 class Destination:
     """One destination of a running node."""
 
@@ -167,7 +177,7 @@ class Destination:
             remember_root, self._host, self._directory, address, seen
         )
 
-    async def _ask_folder(self, question: Callable[[Disk], bool]) -> bool:
+    async def _ask_folder(self, question: Callable[[Disk], T]) -> T | Literal[False]:
         assert self._location.on is not None
         disk = self._location.on.disk
         try:
@@ -177,6 +187,15 @@ class Destination:
 
     async def is_folder_there(self) -> bool:
         return await self._ask_folder(lambda disk: disk.look())
+
+    async def root_stamp(self) -> object:
+        """Return a value that changes with a folder's root file, or None if it can't be read."""
+        stamp = self._host.file_stamp
+        return await self._ask_folder(lambda disk: stamp(f"{disk.path}/{ROOT}")) or None
+
+    async def expire_old_versions(self) -> OldVersions | None:
+        """See `backends/versioning.py`. Other destinations have no old versions to expire."""
+        return await old_versions(self._host, self._location)
 
     async def is_folder_damaged(self) -> bool:
         """Return whether a verification has left a note of damage."""

@@ -34,11 +34,13 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.rotation import secret_keys
 from garage_lite.services.backup.runner import Runner
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
 
 if TYPE_CHECKING:
+    from garage_lite.services.backup.repository.root import Root
     from garage_lite.services.backup.scheduled import Destination
     from garage_lite.services.backup.source import BackupSource
 
@@ -105,7 +107,7 @@ class BackupService(Destinations):
             BackupObservation(
                 each.address,
                 None if each.failure is None else each.failure.message,
-                each.is_overdue(now_ms),
+                self.record.is_overdue(each, now_ms),
                 each.is_encrypted and self.secrets.of(each.address).is_unconfirmed,
                 _overdue_because(each, now_ms),
             )
@@ -196,34 +198,43 @@ class BackupService(Destinations):
         if self.refusal is not None:
             raise InvalidArgument(self.refusal)
         await import_in_thread("scheduled")
+        await import_in_thread("planning")
+        from garage_lite.services.backup.planning import Plan
         from garage_lite.services.backup.scheduled import check_request
 
         address = check_request(address, interval_s, options)
         async with self._changing:
             replaced = self.record.replaced_by(address, add=options.add)
+            plan = Plan(self, address, options)
+            await plan.begin()
             async with _checking(address):
-                fields, run, is_generated = await self._prepare(address, force, options)
+                fields, root, location, is_generated = await self._prepare(address, force, options)
+            await plan.examine(location, root)
+            run = root.generations[0].summary.run if root.generations else None
             old, now_ms = self.record.find(address), self.host.clock.now_ms()
             every_s = interval_s or (old.interval_s if old else INTERVAL_SECONDS_DEFAULT)
 
             def change(record: BackupRecord) -> BackupRecord:
                 record = record.scheduled(address, every_s, now_ms, run, replaced)
-                return record.changed(address, **fields)
+                return plan.applied(record, now_ms).changed(address, **fields)
 
             await self.store(change)
             if run is None and old is not None and old.generations:
                 self.disks.forget(address)
             if old is not None and old.bandwidth != fields["bandwidth"]:
                 self.dispatcher.runner(address).stop()
+            if plan.changes_buckets(old):
+                self.dispatcher.runner(address).stop()
+                self.dispatcher.runner(address).request(Kind.RUN)
             self.dispatcher.wake()
             await self._forget_secrets()
         return is_generated
 
     async def _prepare(
         self, address: str, force: bool, options: ScheduleOptions
-    ) -> tuple[dict[str, Any], int | None, bool]:
-        """Return the fields of the schedule, the run number of its backup if there is one, and
-        whether the generated passphrase was used."""
+    ) -> tuple[dict[str, Any], Root, Location, bool]:
+        """Return the fields of the schedule, its backup's root and location, and whether the
+        generated passphrase was used."""
         from garage_lite.services.backup.scheduled import changed_schedule, retention_fields
 
         old = self.record.find(address)
@@ -239,31 +250,30 @@ class BackupService(Destinations):
         if is_generated := found is None and is_encrypted and not is_known:
             secrets = secrets.generated(options)
         retention = retention_fields(old, root, options.retention)
-        destination = await self.open(self.location_of(wanted, secrets))
-        if found is None and is_encrypted:
-            await self._create_encrypted(destination, address, secrets, force)
-        elif found is None or not self.dispatcher.is_in_use(address):
-            await destination.prepare(force)
+        destination = await self.open(location := self.location_of(wanted, secrets))
+        if root is None and is_encrypted:
+            root = await self._create_encrypted(destination, address, secrets, force)
+        elif root is None or not self.dispatcher.is_in_use(address):
+            root = await destination.prepare(force)
         if is_encrypted:
             await self.secrets.set(address, secrets)
-        generations = () if root is None else root.generations
         fields = {
             "is_encrypted": is_encrypted,
             "region": wanted.region,
             "bandwidth": wanted.bandwidth,
-            "generations": len(generations),
+            "generations": len(root.generations),
             **retention,
         }
-        return fields, generations[0].summary.run if generations else None, is_generated
+        return fields, root, location, is_generated
 
     async def _create_encrypted(
         self, destination: Destination, address: str, secrets: Secrets, force: bool
-    ) -> None:
+    ) -> Root:
         """Store the passphrase before anything exists that only it can open."""
         before = self.secrets.of(address)
         await self.secrets.set(address, secrets)
         try:
-            await destination.prepare(force)
+            return await destination.prepare(force)
         except GarageLiteError:
             with contextlib.suppress(GarageLiteError):  # the first error is the one to report
                 if await destination.describe() is None:
@@ -282,7 +292,7 @@ class BackupService(Destinations):
         """Also remove the caches of the destinations that are no longer scheduled."""
         await self.caches.keep_only(self.addresses())
         try:
-            await self.secrets.keep_only(self.addresses())
+            await self.secrets.keep_only([*self.addresses(), *secret_keys(self.record)])
         except GarageLiteError as error:  # the schedule has changed all the same
             log.warning("The secrets of a former backup can't be removed: %s", error.message)
 

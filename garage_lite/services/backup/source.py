@@ -8,7 +8,16 @@ checked in full first, so that damage is never taken for a good backup.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+import struct
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Sequence,
+)
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -16,6 +25,7 @@ from garage_lite import __version__
 from garage_lite.config import Config
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
+from garage_lite.core.block.pack_format import ID_BYTES as PACK_ID_BYTES
 from garage_lite.core.block.pack_index import decode_location, location_row
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
@@ -36,7 +46,8 @@ from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import KIB, LOG_FILE_BYTES, MIB, ROWS_RESPONSE_BYTES_MAX
-from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row
+from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.rowkeys import Table, after_prefix, bucket_of, catalog_row
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
@@ -45,6 +56,7 @@ from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
 from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved
 from garage_lite.services.backup.host import Host, InThread, threads
+from garage_lite.services.backup.left_out import BucketChanges, choose, listed, own_buckets
 from garage_lite.services.backup.location import Claimant, Seen
 from garage_lite.services.backup.mounts import (
     known_mounts,
@@ -66,6 +78,7 @@ CATALOG: Final = catalog_row(Table.BUCKET, b""), catalog_row(Table.OBJECT, b"")
 """The start and the end of the catalog's keys."""
 AFTER_ALL_BLOCKS: Final = b"\xff" * 64
 """It is greater than the position of any block."""
+_POSITION: Final = struct.Struct(f">{PACK_ID_BYTES}sQI")
 
 StoredRow = tuple[bytes, bytes]
 Note = Callable[[Callable[[BackupRecord], BackupRecord]], Awaitable[None]]
@@ -100,8 +113,18 @@ class BackupSource(Protocol):
     @property
     def claimant(self) -> Claimant: ...
 
+    async def left_out(
+        self, address: str, last: Collection[bytes], changes: BucketChanges
+    ) -> dict[bytes, str]:
+        """Return the names of the buckets that a run leaves out, by id. `changes` apply to the
+        choice of the destination's schedule, or else to `last`."""
+        ...
+
     async def compare(self, address: str, saved: Saved) -> bool:
-        """Return whether the backup is ahead of the node. The node then has an unaccepted loss."""
+        """Return whether the backup is ahead of the node. The node then has an unaccepted loss.
+
+        It also has one, and this raises, if the backup has buckets that its restore left empty.
+        """
         ...
 
     async def begin(self, address: str, mount: str | None) -> None:
@@ -169,7 +192,12 @@ def position_of(get: Callable[[bytes], bytes | None], block: BlockHash) -> bytes
         location = decode_location(value) if value else None
     except StorageFailed:  # The read of the block reports it.
         return b""
-    return location.pack + location.offset.to_bytes(8, "big") if location else b""
+    return _POSITION.pack(location.pack, location.offset, location.length) if location else b""
+
+
+def stored_size_in(position: bytes) -> int | None:
+    """Return a block's size after compression, if its position tells. An older node's does not."""
+    return _POSITION.unpack(position)[2] if len(position) == _POSITION.size else None
 
 
 def stored_layout(rows: ExaminedStore) -> LayoutHistory | None:
@@ -257,6 +285,7 @@ class NodeParts:
     note: Note | None = None
     mark_keys_saved: Callable[[frozenset[str]], Awaitable[None]] | None = None
     """Receives the ids of the cluster keys in a complete backup."""
+    buckets: Callable[[], Iterable[Bucket]] = tuple
 
 
 class LocalSource:
@@ -270,15 +299,34 @@ class LocalSource:
         self._settings: dict[str, Any] = {}
         self._key_ids: frozenset[str] = frozenset()
 
+    async def left_out(
+        self, address: str, last: Collection[bytes], changes: BucketChanges
+    ) -> dict[bytes, str]:
+        scheduled = self._parts.history.left_out(address)
+        before = last if scheduled is None else scheduled
+        return self._choose(before, changes)
+
+    def _choose(self, before: Collection[bytes], changes: BucketChanges) -> dict[bytes, str]:
+        buckets = own_buckets(self._parts.buckets()) if before or any(changes) else []
+        return choose(buckets, before, changes)
+
     async def compare(self, address: str, saved: Saved) -> bool:
-        if not self._parts.history.is_behind(address, saved):
+        empty = self._choose(self._parts.history.unrestored(saved), BucketChanges())
+        if not empty and not self._parts.history.is_behind(address, saved):
             return False
         # Accepting the loss must cover this backup, also if the clock is behind.
         at_ms = max(saved.made_ms, self._parts.host.clock.now_ms())
         detail = f"{address} holds a newer backup of this node, or of another copy of it"
+        if empty:
+            detail = f"{address} may hold buckets that the restore left empty: {listed(empty)}"
         await self._parts.record_loss(
             Loss(LossKind.OLDER_METADATA, at_ms, (detail,), is_final=True)
         )
+        if empty:  # Even an incomplete generation would hide their files from `restore-files`.
+            raise BackupFailed(
+                f"{detail}. It was left unchanged. Get their files with `garage-lite backup"
+                " restore-files`, then run `garage-lite loss accept --yes`."
+            )
         return True
 
     async def begin(self, address: str, mount: str | None) -> None:
@@ -447,6 +495,15 @@ def _stopped_history(
     return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses), record
 
 
+def _stored_buckets(rows: ExaminedStore) -> list[Bucket]:
+    """A row that can't be decoded is skipped, and the run reports it."""
+    buckets = []
+    for key, value in table_rows(rows, Table.BUCKET):
+        with contextlib.suppress(StorageFailed):
+            buckets.append(Bucket.decode(bucket_of(key), value))
+    return buckets
+
+
 def _check_stopped_layout(history: LayoutHistory | None, key: NodeKey) -> None:
     if history is None or not history.current.ready:
         raise BackupFailed(NO_LAYOUT)
@@ -511,6 +568,8 @@ async def stopped_node(
             return await run(lambda: list(map(read, wanted)))
 
         history, record = await run(_stopped_history, host, config, used, metadata.rows, run)
-        parts = NodeParts(host, config, key, hostname, console_directory, history, record)
+        buckets = await run(_stored_buckets, metadata.rows)
+        names = hostname, console_directory
+        parts = NodeParts(host, config, key, *names, history, record, buckets=lambda: buckets)
         claimant = await run(claimant_of, host, config, key, metadata.rows.manifest.store_id)
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

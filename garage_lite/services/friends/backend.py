@@ -187,6 +187,9 @@ class FriendBackend:
     async def status(self) -> Status:
         return await self._call(protocol.STATUS, None, protocol.read_status)
 
+    async def free_bytes(self) -> int | None:
+        return room_for_packs(await self.status())
+
     async def history(self, name: str, before_us: int) -> list[Version]:
         """Return the newest of the versions that the host has of a file before a time."""
         return await self._call(protocol.HISTORY, [name, before_us], protocol.read_history)

@@ -437,7 +437,7 @@ def _backups(page: Exposition, context: AdminContext) -> None:
     for each in record.destinations:
         labels = {"destination": each.address}
         times.append((labels, (each.good_ms or 0) // 1000))
-        failing.append((labels, int(each.failure is not None or each.is_overdue(now_ms))))
+        failing.append((labels, int(each.failure is not None or record.is_overdue(each, now_ms))))
     page.gauge(
         "garage_lite_backup_last_success_timestamp_seconds",
         "Time of the last complete backup, or 0 if there is none",
@@ -447,6 +447,12 @@ def _backups(page: Exposition, context: AdminContext) -> None:
         "garage_lite_backup_failing",
         "Whether a scheduled backup failed or is overdue",
         int(any(value for _, value in failing)),
+    )
+    lacking = record.in_no_backup()
+    page.gauge(
+        "garage_lite_backup_left_out_buckets",
+        "Number of buckets that are left out of all of this node's backups",
+        sum(each.id in lacking for each in context.catalog.buckets()) if lacking else 0,
     )
     page.gauges(
         "garage_lite_backup_destination_last_success_timestamp_seconds",

@@ -12,6 +12,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.services.backup import copying, create, source
 from garage_lite.services.backup.contents import BUCKET_TABLES
+from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository import keys, pack, tables
@@ -104,9 +105,9 @@ async def test_random_changes_give_the_generation_of_a_full_run(seed, small_chun
             for _ in range(chance.choice((0, 2, 8, 25))):
                 await change_something(node.node, chance, uploads)
             await asyncio.sleep(chance.choice((0, 0, 1500 if seed else 1)))
-            left_out = [node.node.catalog.resolve("history").id] * (step == 2)
-            await node.back_up(path=cached(node), left_out=left_out)
-            await node.back_up(path=f"/usb/{step}", left_out=left_out)
+            buckets = BucketChanges(["history"]) if step == 2 else BucketChanges((), ["history"])
+            await node.back_up(path=cached(node), buckets=buckets)
+            await node.back_up(path=f"/usb/{step}", buckets=buckets)
             assert await newest(host, LOCATION) == await newest(host, Location(f"/usb/{step}"))
         assert not (await host.verify()).damage.count
     assert "can't build on" not in caplog.text

@@ -100,6 +100,9 @@ class SimHost(Host):
     def mount_point(self, path):
         return "/usb" if self.is_mounted and path.startswith("/usb") else "/"
 
+    def file_stamp(self, path):
+        return self.read(path)
+
     def may_write(self, directory):
         return not directory.startswith("/usr")
 

@@ -328,7 +328,9 @@ class LocalFiles:
         figures = os.statvfs(path)
         is_local = optional.file_system_type(path) not in _REMOTE_MAGICS
         inodes, is_read_only = (figures.f_favail, figures.f_files), figures.f_flag & os.ST_RDONLY
-        return VolumeState(os.access(path, os.W_OK), *inodes, is_local, bool(is_read_only))
+        reserved = 0 if os.geteuid() else (figures.f_bfree - figures.f_bavail) * figures.f_frsize
+        is_writable = os.access(path, os.W_OK)
+        return VolumeState(is_writable, *inodes, is_local, bool(is_read_only), max(reserved, 0))
 
     def keeps_partial_extents(self, path: str) -> bool:
         return optional.file_system_type(path) == _BTRFS_MAGIC

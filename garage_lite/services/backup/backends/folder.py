@@ -250,6 +250,18 @@ class FolderBackend:
     async def exists(self) -> bool:
         return await self._call(self._files.exists, self.address)
 
+    async def free_bytes(self) -> int | None:
+        """Return None for a file system that states no size, as some on the network."""
+
+        def measure() -> int | None:
+            files, path = self._files, self.address
+            free = files.free_bytes(path) + files.volume(path).reserved_bytes
+            is_known = files.total_bytes(path) > 0
+            self._check_present()
+            return free if is_known else None
+
+        return await self._call(measure)
+
     async def mount_point(self) -> str:
         def find() -> str:
             mount = self._host.mount_point(self.address)

@@ -136,6 +136,10 @@ class S3Backend:
         with self._explaining_errors():
             await self.client.delete(self._bucket, self._prefix + name)
 
+    async def free_bytes(self) -> int | None:
+        with self._explaining_errors():
+            return await self.client.free_bytes(self._bucket)
+
     async def check_empty(self) -> None:
         """Raise BackupFailed if the prefix begins with objects that are not those of a backup."""
         async with contextlib.aclosing(self.files("")) as pages:

@@ -78,3 +78,10 @@ class ReportsDamage(Protocol):
     async def damaged_files(self) -> Sequence[str]:
         """Return some files that it claims are damaged. That proves nothing about any file."""
         ...
+
+
+@runtime_checkable
+class KnowsSpace(Protocol):
+    async def free_bytes(self) -> int | None:
+        """Return how much can still be written, or None if that is unknown or has no limit."""
+        ...

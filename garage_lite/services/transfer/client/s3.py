@@ -44,6 +44,7 @@ from garage_lite.services.transfer.client.documents import (
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.client.providers import DEFAULT_REGION, OTHER
 from garage_lite.web.s3.protocol import xml
+from garage_lite.web.s3.protocol.headers import FREE_BYTES_HEADER
 from garage_lite.web.s3.protocol.xml import Element, MalformedXml, escape
 
 PAGE_KEYS: Final = 1000
@@ -268,6 +269,16 @@ class S3Client:
         with self._parsing():
             documents.document(reply.body, "ListBucketResult")
         return reply.headers
+
+    async def free_bytes(self, bucket: str) -> int | None:
+        """Return what is left of a bucket's quota. Only a Garage Lite server tells."""
+        with suppress(errors.Denied, errors.Unsupported, errors.RequestRejected, errors.NotS3):
+            request = Request("HEAD", bucket, headers={FREE_BYTES_HEADER: "?"})
+            async with await self._connection.stream(request) as response:
+                text = headers_of(response).get(FREE_BYTES_HEADER, "")
+            if text.isascii() and text.isdigit() and len(text) < 20:
+                return int(text)
+        return None
 
     async def check_region(self, bucket: str, probed: Mapping[str, str]) -> None:
         """Raise WrongRegion if data must not be sent to the bucket. `probed` is from `probe`."""

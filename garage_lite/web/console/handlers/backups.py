@@ -2,7 +2,8 @@
 
     GET  /api/backup/places     for each scheduled folder, what is known about its disk
     GET  /api/backup/disks      {"volumes", "disks"}: file systems to use, and disks to format
-    POST /api/backup/schedule   {"password", "intervalSeconds", "encrypt", "passphrase", "force"}
+    POST /api/backup/schedule   {"password", "intervalSeconds", "encrypt", "passphrase", "force",
+                                "leaveOut", "include", "rotateWith"}
                                 and one of {"volume"}, {"disk", "confirmation"},
                                 {"folder", "allowSameDisk"} and
                                 {"address", "accessKeyId", "secretAccessKey", "sessionToken",
@@ -176,6 +177,9 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
         "add": True,
         "intervalSeconds": interval_s,
         "force": fields.get("force") is True,
+        **{
+            name: fields[name] for name in ("leaveOut", "include", "rotateWith") if fields.get(name)
+        },
     }
     if passphrase := trim(str(fields.get("passphrase", ""))):
         wanted |= {"encrypt": True, "passphrase": passphrase}

@@ -94,6 +94,8 @@ class FoundBackup:
     is_complete: bool = True
     members: int = 0
     """The number of nodes of the cluster that was backed up, or 0 for a single node."""
+    left_out: str = ""
+    """The names of the buckets whose files it lacks by the owner's choice."""
 
     @property
     def is_offsite(self) -> bool:

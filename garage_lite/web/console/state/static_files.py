@@ -39,6 +39,10 @@ _PANEL_SECTIONS: Final = """
 DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "applications.",
+    "backup.allow_same_disk",
+    "backup.hint",
+    "backup.private",
+    "backup.same_disk",
     "browser.",
     "cluster_key.",
     "ddns.",
@@ -62,6 +66,7 @@ DEFERRED_TEXTS: Final = (
     "network.",
     "pages.",
     "people.",
+    "plan.",
     "policy.",
     "presets.",
     "purge.",

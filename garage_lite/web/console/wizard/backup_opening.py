@@ -49,7 +49,10 @@ def access_to(ctx: RequestContext, backup: FoundBackup) -> BackupAccess | None:
 
 def _contents(ctx: RequestContext, backup: FoundBackup) -> str:
     size = size_text(ctx.language, backup.size)
-    return text_with_time(ctx, "restore.contents", backup.made_ms, n=backup.objects, size=size)
+    text = text_with_time(ctx, "restore.contents", backup.made_ms, n=backup.objects, size=size)
+    if backup.left_out:
+        text += f"<br>{escape(ctx.t('plan.left_out', names=backup.left_out))}"
+    return text
 
 
 def summary(ctx: RequestContext, backup: FoundBackup) -> str:

@@ -34,7 +34,7 @@ from garage_lite.web.s3.auth.permissions import denied_by_policy, is_listed
 from garage_lite.web.s3.handlers.settings import config_of
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.headers import check_supported_headers, iso_date
+from garage_lite.web.s3.protocol.headers import FREE_BYTES_HEADER, check_supported_headers, iso_date
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import owner_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.tags import read_tags
@@ -214,13 +214,17 @@ def _ownership(request: S3Request) -> Ownership | None:
 
 
 async def head_bucket(context: S3Context, request: S3Request) -> HttpResponse:
-    return HttpResponse(
-        headers=[
-            ("x-amz-bucket-region", context.settings.region),
-            ("x-amz-access-point-alias", "false"),
-            ("Content-Type", "application/xml"),
-        ]
-    )
+    headers = [
+        ("x-amz-bucket-region", context.settings.region),
+        ("x-amz-access-point-alias", "false"),
+        ("Content-Type", "application/xml"),
+    ]
+    quota = (request.bucket.quotas.value or [None])[0]
+    # A key that a policy confines to a folder must not learn the size of the others.
+    if request.header(FREE_BYTES_HEADER) and quota is not None and not request.by_policy:
+        used = (await context.buckets.counters(request.bucket.id)).total_bytes
+        headers.append((FREE_BYTES_HEADER, str(max(quota - used, 0))))
+    return HttpResponse(headers=headers)
 
 
 async def delete_bucket(context: S3Context, request: S3Request) -> HttpResponse:

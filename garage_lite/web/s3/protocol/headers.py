@@ -37,6 +37,8 @@ from garage_lite.web.s3.protocol.errors import S3Error
 Header = Callable[[str], str | None]
 """Looks up a request header by its lower-case name."""
 
+FREE_BYTES_HEADER: Final = "x-garage-lite-free-bytes"
+"""A HeadBucket request with it gets what is left of the bucket's size quota, in the same header."""
 STORED: Final = frozenset(
     [
         "content-type",

@@ -9,6 +9,7 @@ import { bytes, dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Check, VERBATIM } from "../transfer/server.js";
 import { IntervalField, volumeFacts } from "./backup/add.js";
+import { FriendOffer, OfferField, OwnNeed, SmallOffer, useBuckets } from "./backup/plan.js";
 import { diskTitle } from "./backup/unused-disk.js";
 import { RecoverySheet } from "./backup/sheet.js";
 import { fetchStatus, titleOf } from "./backup/summary.js";
@@ -51,6 +52,7 @@ const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carr
   ${state === "invited" && html`<p class="soft small-text">${t("friends.until", { when: dateTime(expiresAt) })}</p>`}
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
   ${isScheduled && there?.used === 0 && html`<${Notice} kind="bad">${t("friends.gone")}<//>`}
+  ${there?.space > 0 && html`<${FriendOffer} destination=${addressOf(name)} space=${there.space} />`}
   ${carried && html`<${CopyJob} kind="import" ...${carried} />`}
   ${exported && html`<${CopyJob} kind="export" ...${exported} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
@@ -96,14 +98,14 @@ function InviteDialog({ close, next }) {
     next({ view: CodeDialog, invitation: await change("InviteFriend", { name, space: fromGigabytes(space) }, undefined, password) });
   return html`<${FormDialog} title=${t("friends.invite")} action=${t("friends.make_code")} close=${close} submit=${submit}>
     <${NameField} autofocus />
-    <${Field} label=${t("friends.space")} hint=${t("friends.space_hint")} name="space" type="number" min="0" step="any" required />
+    <${OfferField} label=${t("friends.space")} hint=${t("friends.space_hint")} required />
     <${Password} label=${t("friends.own_password")} autofocus=${false} /><//>`;
 }
 
 const CodeDialog = ({ invitation: { name, code, addresses, isLocalOnly, expiresAt }, close }) => html`
   <${Dialog} title=${t("friends.code_for", { name })} close=${close}>
     ${isLocalOnly && html`<${Notice} kind="warn">${t("friends.local_only", { addresses: addresses.join(", ") })}<//>`}
-    <p>${t("friends.send", { when: dateTime(expiresAt) })}</p><${Copyable} text=${code} label=${t("friends.code")} />
+    <p>${t("friends.send", { when: dateTime(expiresAt) })}</p><${Copyable} text=${code} label=${t("friends.code")} /><${OwnNeed} />
     <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div><//>`;
 
 /** Schedule a backup to a friend, and return the dialog with its recovery sheet if it is new. */
@@ -113,25 +115,28 @@ async function schedule(friend, fields) {
 }
 
 function AddDialog({ close, next }) {
+  const buckets = useBuckets();
   const submit = async ({ code, name, space, isCarried, password }) => {
     const friend = await change("AddFriend", { code, name, space: fromGigabytes(space) }, undefined, password);
     if (!friend.there || isCarried) return next(null);
-    return next(await schedule(friend, { password, intervalSeconds: DAY }).catch((failure) => ({ view: ScheduleDialog, friend, failure })));
+    return next(await schedule(friend, { password, ...buckets.fields, intervalSeconds: DAY }).catch((failure) => ({ view: ScheduleDialog, friend, failure, picked: buckets.picked })));
   };
   return html`<${FormDialog} title=${t("friends.add")} action=${t("friends.accept")} close=${close} submit=${submit}>
     <${Field} label=${t("friends.code")} hint=${t("friends.code_hint")} name="code">${(attributes) => html`<textarea ...${attributes} ...${VERBATIM} rows="4" required autofocus />`}<//>
     <${NameField} />
-    <${Field} label=${t("friends.return")} hint=${t("friends.return_hint")} name="space" type="number" min="0" step="any" />
+    <${OfferField} label=${t("friends.return")} hint=${t("friends.return_hint")} />
+    ${buckets.field}
     <${Check} label=${t("friends.carry")} hint=${t("friends.carry_hint")} name="isCarried" />
     <${Password} label=${t("friends.own_password")} autofocus=${false} /><//>`;
 }
 
 /** `failure` is why the backup could not be scheduled when the friend was added. */
-function ScheduleDialog({ friend, failure, close, next }) {
+function ScheduleDialog({ friend, failure, picked, close, next }) {
+  const buckets = useBuckets(undefined, picked);
   const [isLocked, setLocked] = useState(failure?.code === "PassphraseRequired");
   const submit = async ({ interval, ...fields }) => {
     try {
-      await next(await schedule(friend, { ...fields, intervalSeconds: Number(interval) }));
+      await next(await schedule(friend, { ...fields, ...buckets.fields, intervalSeconds: Number(interval) }));
     } catch (error) {
       if (error.code !== "PassphraseRequired") throw error;
       setLocked(true);
@@ -142,6 +147,7 @@ function ScheduleDialog({ friend, failure, close, next }) {
     ${failure && html`<${Notice} kind="warn">${isLocked ? t("friends.has_backup") : t("friends.not_scheduled", { why: failure.message })}<//>`}
     <p class="hint">${t("friends.encrypted")}</p>
     ${isLocked && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}
+    ${buckets.field}<${SmallOffer} estimate=${buckets.estimate} space=${friend.there?.space} />
     <${IntervalField} /><${Password} label=${t("friends.own_password")} /><//>`;
 }
 

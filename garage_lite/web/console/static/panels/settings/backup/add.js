@@ -5,6 +5,7 @@ import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { bytes, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { Check, TokenField, VERBATIM } from "../../transfer/server.js";
+import { RotateWithField, useBuckets } from "./plan.js";
 import { diskTitle } from "./unused-disk.js";
 
 const DAY = 86400;
@@ -49,6 +50,7 @@ export function AddDialog({ close, added, suggested }) {
   const [encrypt, setEncrypt] = useState(true);
   const [locked, setLocked] = useState(null); // the choice that turned out to hold an encrypted backup
   const [send, forceField] = useForce();
+  const buckets = useBuckets();
   const { volumes = [], disks = [] } = result.data ?? {};
   const obstacle = (volume) => (volume.holdsData ? "backup.holds_data" : volume.isCurrent && "destination.in_use");
   const onSuggested = volumes.filter((each) => each.disk === suggested && !obstacle(each)).sort((a, b) => b.size - a.size)[0];
@@ -58,7 +60,7 @@ export function AddDialog({ close, added, suggested }) {
   const submit = async ({ place, interval, allowSameDisk, force, ...fields }) => {
     const where = chosen === FOLDER ? { allowSameDisk: Boolean(allowSameDisk) } : chosen === SERVER ? {} : { [disk ? "disk" : "volume"]: chosen };
     try {
-      const body = { ...fields, ...where, encrypt, force: Boolean(force), intervalSeconds: Number(interval) };
+      const body = { ...fields, ...where, ...buckets.fields, encrypt, force: Boolean(force), intervalSeconds: Number(interval) };
       await added(await send(request("/api/backup/schedule", { body })));
     } catch (error) {
       if (error.code !== "PassphraseRequired") throw error;
@@ -85,5 +87,6 @@ export function AddDialog({ close, added, suggested }) {
       ${chosen !== SERVER && html`<${Check} label=${t("destination.encrypt")} hint=${t("destination.encrypt_hint")} checked=${encrypt} onChange=${(event) => setEncrypt(event.target.checked)} />`}
       ${chosen !== SERVER && !encrypt && html`<${Notice} kind="warn">${t("backup.private")}<//>`}
       ${locked === chosen && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}
+      ${buckets.field}${chosen !== SERVER && html`<${RotateWithField} />`}
       <${IntervalField} /><${Password} autofocus=${false} />${forceField}`}<//>`;
 }

@@ -62,8 +62,8 @@ function Generation({ place, started }) {
           ${" / "}<a href=${link(bucket, `${folders.slice(0, index + 1).join("/")}/`)}>${sanitizeName(name) || "/"}</a>`)}`}</nav>
       ${bucket ? html`<${Folder} key=${bucket.id + prefix} request=${{ destination, to: at, bucket: bucket.id, prefix }} link=${(folder) => link(bucket, folder)}
         choose=${(scope) => choose({ bucket, scope })} />`
-        : html`<${Entries}>${buckets.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)} href=${link(each)}
-          restore=${() => choose({ bucket: each, scope: {} })} />`)}<//>`}
+        : html`<${Entries}>${buckets.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)}
+          ...${each.isLeftOut ? { facts: t("plan.not_here") } : { href: link(each), restore: () => choose({ bucket: each, scope: {} }) }} />`)}<//>`}
       ${chosen && html`<${RestoreDialog} ...${chosen} destination=${destination} at=${at} close=${() => choose(null)} started=${started} />`}</section>`;
   }}<//>`;
 }
@@ -88,7 +88,7 @@ const Entries = ({ children }) => (children?.length ? html`<ul class="names back
 
 const Entry = ({ icon, name, href, facts, restore }) => html`<li><${Icon} name=${icon} />
   <div>${href ? html`<a class="row-link" href=${href}>${name}</a>` : name}${facts && html`<p class="soft small-text">${facts}</p>`}</div>
-  <button class="button small" aria-label=${t("retrieve.restore", { name })} onClick=${restore}>${t("restore.start")}</button></li>`;
+  ${restore && html`<button class="button small" aria-label=${t("retrieve.restore", { name })} onClick=${restore}>${t("restore.start")}</button>`}</li>`;
 
 /** `scope` is {key}, {prefix}, or {} for the whole bucket. */
 function RestoreDialog({ destination, at, bucket, scope, close, started }) {

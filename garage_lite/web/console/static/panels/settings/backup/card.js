@@ -11,6 +11,7 @@ import { html, useState } from "../../../view.js";
 import { AddDialog } from "./add.js";
 import { Checked } from "./checked.js";
 import { History, SettingsDialog } from "./history.js";
+import { BucketsDialog, PlanNotices } from "./plan.js";
 import { RecoverySheet } from "./sheet.js";
 import { fetchStatus, LastGood, progressOf, titleOf, usePlaces } from "./summary.js";
 
@@ -51,7 +52,7 @@ function Destination({ entry, place, open, reload }) {
   const { destination, lastGood, lastError, lastVerification, isEncrypted } = entry;
   const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
-  const isIdle = entry.state === "idle";
+  const isIdle = !entry.rotation?.isAway && entry.state === "idle";
   const hasBackup = Boolean(lastGood) || entry.generations > 0;
   const needsForce = lastError?.message.includes("--force");  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
@@ -59,7 +60,7 @@ function Destination({ entry, place, open, reload }) {
     <div><div class="spread"><h3>${titleOf(entry, place)}</h3>
       <${Tag} kind=${isEncrypted ? "good" : ""}>${t(isEncrypted ? "destination.encrypted" : "destination.plain")}<//></div>
       ${entry.kind !== "friend" && !place?.isDisk && html`<p class="soft small-text mono">${sanitizeName(destination)}</p>`}</div>
-    <${LastGood} ...${entry} />
+    <${LastGood} ...${entry} /><${PlanNotices} entry=${entry} />
     ${!entry.isPassphraseConfirmed && html`<${Notice} kind="warn" action=${opener("confirm", t("sheet.confirm"))}>${t("sheet.unconfirmed")}<//>`}
     ${entry.suggestsHistory && html`<${Notice} action=${opener("history", t("generations.keep"))}>${t("generations.suggestion")}<//>`}
     ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
@@ -78,7 +79,7 @@ function Destination({ entry, place, open, reload }) {
       ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
       <${AsyncButton} key="pause" class="button small" run=${start(entry.pausedAt ? "ResumeBackup" : "PauseBackup")}>${t(entry.pausedAt ? "destination.resume" : "destination.pause")}<//>
       ${hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
-      ${opener("sheet", t("sheet.title"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
+      ${opener("sheet", t("sheet.title"))}${opener("buckets", t("plan.choose"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
 }
 
 function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {
@@ -90,4 +91,4 @@ function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }
     <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
 }
 
-const DIALOGS = { off: OffDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet };
+const DIALOGS = { off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet };

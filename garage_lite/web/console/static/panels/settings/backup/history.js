@@ -7,7 +7,8 @@ import { dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { BandwidthFields, bandwidthOf, TokenField, VERBATIM } from "../../transfer/server.js";
 import { IntervalField, useForce } from "./add.js";
-import { contentsOf } from "./summary.js";
+import { RotateField } from "./plan.js";
+import { contentsOf, namesOf } from "./summary.js";
 
 const SUGGESTED = { last: 3, daily: 7, weekly: 4, monthly: 12 };
 const PERIODS = Object.keys(SUGGESTED);
@@ -28,6 +29,7 @@ function Generations({ entry: { destination, generations: count, lastGood, lastE
   return html`<${QueryResult} result=${result}>${({ generations }) => html`<ul class="names">${generations.map((each) => html`
     <li key=${each.madeAt}><div><p>${dateTime(each.madeAt)} ${!each.isComplete && html`<${Tag} kind="warn">${t("generations.incomplete")}<//>`}</p>
       <p class="soft small-text">${contentsOf(each)}</p>
+      ${each.leftOut.length > 0 && html`<p class="small-text">${t("plan.left_out", { names: namesOf(each.leftOut) })}</p>`}
       ${each.problems.map((problem) => html`<p key=${problem} class="small-text">${serverText(problem)}</p>`)}</div></li>`)}</ul>`}<//>`;
 }
 
@@ -40,6 +42,7 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
     if (accessKeyId && !secretAccessKey && (sessionToken || accessKeyId.trim() !== entry.accessKeyId)) throw new Error(t("transfer.secret_needed"));
     await send(change("SetBackupSchedule", {
       destination: entry.destination, intervalSeconds: Number(fields.interval), force: Boolean(fields.force), ...bandwidthOf(fields),
+      rotate: Boolean(fields.rotate),
       retention: Object.fromEntries(PERIODS.map((period) => [period, Number(fields[period])])),
       ...(secretAccessKey && { accessKeyId, secretAccessKey, sessionToken }),
     }, undefined, fields.password));
@@ -47,7 +50,7 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
     toast(t("saved"));
   };
   return html`<${FormDialog} title=${title} action=${t("save")} close=${close} submit=${submit}>
-    <${IntervalField} seconds=${entry.intervalSeconds} />
+    <${IntervalField} seconds=${entry.intervalSeconds} /><${RotateField} entry=${entry} />
     <fieldset class="stack"><legend>${t("generations.how_many")}</legend>
       <div class="counts">${PERIODS.map((period) => html`<${Field} key=${period} label=${t(`generations.${period}`)} name=${period} type="number" required
         min=${period === "last" ? 1 : 0} max=${COUNT_MAX} defaultValue=${String(retention[period])} />`)}</div>

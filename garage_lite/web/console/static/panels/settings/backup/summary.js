@@ -31,6 +31,8 @@ export function titleOf({ destination, kind }, place) {
   return t(place ? "backup.in_folder" : "backup.in_disk_or_folder", { name: sanitizeName(destination.split("/").at(-1)) });
 }
 
+export const namesOf = (buckets) => buckets.map(({ name }) => sanitizeName(name)).join(", ");
+
 export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
 
 export const LastGood = ({ lastGood, isOverdue, generations, state }) => html`<div>
@@ -65,5 +67,6 @@ export function BackupSummary({ status, isCluster }) {
   return html`<section class="card stack"><div class="spread"><h2>${t("backup.title")}</h2><a href=${to("settings")}>${t("backup.manage")}</a></div>
     ${destinations.map((each) => html`<div key=${each.destination} class="stack tight"><h3>${titleOf(each, places[each.destination])}</h3>
       <${LastGood} ...${each} /><${Job} progress=${progressOf(each)} /></div>`)}
+    ${status.inNoBackup.length > 0 && html`<${Notice} kind="warn">${t("backup.in_none", { names: namesOf(status.inNoBackup) })}<//>`}
     ${!destinations.length && html`<${LastGood} lastGood=${lastGood} /><p class="soft">${t("backup.off")}</p>`}</section>`;
 }

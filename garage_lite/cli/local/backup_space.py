@@ -1,0 +1,119 @@
+"""What the `backup` and `friend` commands say about space, left-out buckets and rotated disks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.tables import Row, format_time
+from garage_lite.cli.shell.terminal import print_warning
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.text.plurals import format_count
+from garage_lite.units import format_size
+
+Json = Mapping[str, Any]
+
+
+def given_buckets(context: Context) -> dict[str, list[str]]:
+    """Return the fields of SetBackupSchedule for --leave-out and --include."""
+    fields = {"leaveOut": context.values["leave_out"], "include": context.values.get("include")}
+    return {name: list(texts) for name, texts in fields.items() if texts}
+
+
+def names_of(buckets: Iterable[Json]) -> str:
+    return printable(", ".join(each["name"] for each in buckets))
+
+
+def versions_text(found: Json) -> str:
+    days = format_count(found["days"], "day")
+    if found["problem"] is None:
+        return f"The bucket has versioning. A lifecycle rule removes deleted files after {days}."
+    return printable(
+        "The bucket has versioning, so deleted files may take space for ever. No lifecycle rule was"
+        f" added: {found['problem']} Have old versions in the backup's prefix expire after {days},"
+        f" with this rule beside the bucket's others: {found['rule']}"
+    )
+
+
+def print_versions(found: Json | None) -> None:
+    if found is not None:
+        (print if found["problem"] is None else print_warning)(versions_text(found))
+
+
+def _shortage_text(found: Json) -> str:
+    return (
+        f"The next run has about {format_size(found['neededBytes'])} to send before compression,"
+        f" but only {format_size(found['freeBytes'])} are free there. Leave buckets out with"
+        " --leave-out, or get more space."
+    )
+
+
+def print_plan(destination: Json) -> None:
+    """Print what the owner should know about a destination that was just scheduled."""
+    if buckets := destination.get("leftOut"):
+        print(f"It leaves out these buckets: {names_of(buckets)}.")
+    if rotation := destination.get("rotation"):
+        print(f"Its disk is rotated, and may stay away for {rotation['awayDaysMax']} days.")
+    print_versions(destination.get("oldVersions"))
+    if shortage := destination.get("shortage"):
+        print_warning(_shortage_text(shortage))
+
+
+def space_rows(destination: Json) -> list[Row]:
+    """Return the rows of `backup status`. An older node lacks these fields."""
+    rows: list[Row] = []
+    if buckets := destination.get("leftOut"):
+        rows.append(("Left out:", names_of(buckets)))
+    if rotation := destination.get("rotation"):
+        text = "yes; its disk is away" if rotation["isAway"] else "yes"
+        if rotation["isAwayTooLong"]:
+            text += (
+                f"; connect the disk that was last used {format_time(rotation['oldestBackupAt'])}"
+            )
+        rows.append(("Rotated:", text))
+    if versions := destination.get("oldVersions"):
+        rows.append(("Old versions:", versions_text(versions)))
+    if (shortage := destination.get("shortage")) and destination["lastError"] is None:
+        rows.append(("Space:", _shortage_text(shortage)))
+    return rows
+
+
+def is_away(destination: Json) -> bool:
+    return bool((destination.get("rotation") or {}).get("isAway"))
+
+
+async def estimate(api: Api, leave_out: Sequence[str] = ()) -> Json | None:
+    """Return None if the node is older, or its cluster can't count now, since this is only advice.
+    With buckets to leave out, raise CommandFailed instead, as for an unknown name."""
+    try:
+        found: Json = await api.call("EstimateBackup", {"leaveOut": [*leave_out]}, named=False)
+    except CommandFailed as error:
+        if leave_out:
+            raise
+        print_warning(f"The space that a backup needs can't be estimated. {error}")
+        return None
+    return found
+
+
+def offer_text(found: Json, space: int) -> str:
+    """Say what an offer of space is enough for."""
+    factor = found["spaceFactor"]
+    rule = f"With its history, a backup needs about {factor} times the size of its files"
+    return f"{rule}, so {format_size(space)} suit {format_size(int(space / factor))} of files."
+
+
+def need_text(found: Json) -> str:
+    return (
+        f"This box has {format_size(found['bytes'])} to back up, for which a friend should offer"
+        f" about {format_size(found['spaceAtFriend'])}."
+    )
+
+
+def warn_of_small_offer(found: Json, space: int) -> None:
+    if space < found["spaceAtFriend"]:
+        effect = "the first backup" if space < found["bytes"] else "its history"
+        print_warning(
+            f"{format_size(space)} may be too little for {effect}. {need_text(found)} Ask for more,"
+            " or see --leave-out and --keep-monthly in `garage-lite backup schedule --help`."
+        )
