@@ -22,6 +22,7 @@ from garage_lite.cli.local.backup_location import (
 from garage_lite.cli.local.backup_output import print_generations, showing_progress
 from garage_lite.cli.local.backup_schedule import list_on_node, verify_on_node
 from garage_lite.cli.local.backup_space import print_versions
+from garage_lite.cli.local.backup_verification import verify_here
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.run import with_node
@@ -50,7 +51,6 @@ from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.scheduled import changed_retention, old_versions
 from garage_lite.services.backup.source import BackupSource, stopped_node
-from garage_lite.services.backup.verify import verify
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
@@ -225,7 +225,7 @@ def verify_backup(context: Context) -> None:
     host = Host()
     location = asyncio.run(location_of(context, host, context.values["dest"]))
     with showing_progress(host) as report:
-        verified = asyncio.run(verify(host, location, report))
+        verified = asyncio.run(verify_here(context, host, location, report))
     generation, damage, path = verified.root.generations[0], verified.damage, location.address
     name = f"{verified.root.owner.node[:16]} ({generation.summary.hostname})"
     _print_lines([f"Backup of node {name}: {_contents(generation)}.", *verified.problems])

@@ -10,7 +10,7 @@ from functools import partial
 
 from garage_lite.core.disk.monitor import Disk, Disks
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.health.disks import Cause, DiskRole
+from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole
 from garage_lite.services.backup.location import FolderDisk
 from garage_lite.services.backup.repository.backend import ROOT, ROOT_COPY
 
@@ -55,6 +55,11 @@ class FolderDisks:
         """Return whether the disk of a scheduled folder was absent when it was last looked at."""
         disk = self._scheduled.get(address)
         return disk is not None and Cause.MISSING in disk.health.causes
+
+    def note_verification(self, address: str, is_intact: bool) -> None:
+        """Count a command's verification of a scheduled folder as a scrub of its disk."""
+        if (disk := self._scheduled.get(address)) is not None:
+            disk.note(DiskEvent.SCRUB_FINISHED if is_intact else DiskEvent.SCRUB_STARTED)
 
     def refuses_writes(self, address: str) -> bool:
         """Return whether the disk of a scheduled folder is known to be full or read-only."""

@@ -110,6 +110,8 @@ class SourceServer:
                         " whose backups differ. Use the command of the node's version."
                     )
                 return await self._open()
+            case [None, "verification", str() as address, bool() as is_intact]:
+                return self._service.disks.note_verification(address, is_intact)
             case [bytes() as id, *call]:
                 session = self._current(id)
                 if call == ["close"]:
@@ -384,3 +386,11 @@ async def running_node(
         finally:
             with contextlib.suppress(BackupFailed):  # the session then ends by itself
                 await source.call("close", seconds=_CLOSE_SECONDS)
+
+
+async def note_verification(client: RpcClient, address: str, is_intact: bool) -> None:
+    """Tell the node that a command begins to verify a folder, or has found all of it intact.
+
+    This needs no session. Raises BackupFailed, also for a node of an earlier release.
+    """
+    await _RemoteSource(client).call("verification", address, is_intact)
