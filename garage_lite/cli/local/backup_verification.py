@@ -6,11 +6,11 @@ import asyncio
 import logging
 from typing import Final
 
+from garage_lite.cli.local.backup_location import waiting
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import find_config_file
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.remote import note_verification
@@ -25,7 +25,7 @@ async def verify_here(context: Context, host: Host, location: Location, report: 
     """Raises BackupFailed. The node does not see this command's I/O errors, so it counts its disk
     as sound only if every file was intact."""
     is_told = location.is_folder and await _tell_node(context, location.address, is_intact=False)
-    found = await with_sound_cache(lambda: verify(host, location, report))
+    found = await verify(host, waiting(location), report)
     if is_told and not (found.damage.count or found.older_damage.packs):
         await _tell_node(context, location.address, is_intact=True)
     return found

@@ -26,7 +26,7 @@ from garage_lite.services.backup.rotation import with_disk
 if TYPE_CHECKING:
     from garage_lite.services.backup.repair import VerifyLater
     from garage_lite.services.backup.repository.root import Root
-    from garage_lite.services.backup.scheduled import Destination, Finding
+    from garage_lite.services.backup.scheduled import Destination
     from garage_lite.services.backup.source import BackupSource
 
 log = logging.getLogger(__name__)
@@ -75,8 +75,6 @@ async def _expire_old_versions(known: Destinations, destination: Destination, ad
 async def verify(known: Destinations, address: str, report: Report, *, sample: bool) -> None:
     """Verify a backup, or make its daily check. Raises GarageLiteError if it finds a fault."""
     destination = await known.open(await known.location(address))
-    from garage_lite.services.backup.caches import with_sound_cache
-
     last = known.scheduled(address).verification
 
     async def save(state: CheckPass) -> None:
@@ -88,10 +86,7 @@ async def verify(known: Destinations, address: str, report: Report, *, sample: b
         else:  # What a failed verification has read no longer counts.
             await known.note_fields(address, check=state, full_check=None)
 
-    async def attempt() -> Finding | None:
-        return await destination.verify(report, known.scheduled(address), save, sample)
-
-    found = await with_sound_cache(attempt)
+    found = await destination.verify(report, known.scheduled(address), save, sample)
     if (full := known.scheduled(address).full_check) and full.position is None and not sample:
         await known.note_fields(address, full_check=None)
     if found is None:

@@ -28,7 +28,7 @@ class Damage:
     metadata: int = 0
     """Damaged metadata. With any, some objects can't be found."""
     indexes: int = 0
-    """Copies of the root and of the metadata, and the index files. Nothing is lost with them."""
+    """The copies of the root, and the index files. Nothing is lost with them."""
     packs: int = 0
     """The damaged packs, up to NAMED_MAX."""
     named: list[str] = field(default_factory=list)

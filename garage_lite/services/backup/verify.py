@@ -77,6 +77,9 @@ async def verify(
         verdicts.generations.update(zip(map(key_of, unknown), found, strict=True))
         newest, *older = (verdicts.generations[key_of(each)] for each in root.generations)
         damage, older_damage = await _file_damage(repository, verdicts, newest)
+        if unknown and not damage.packs and await has_lost_a_copy(blobs, root):
+            damage.packs += 1
+            damage.name("a file with one of the two copies of the metadata is missing")
         damage.add(newest)
         for each in older:
             older_damage.add(each)
@@ -174,9 +177,6 @@ async def _file_damage(
         affected = older_damage if name in verdicts.kept_packs and not newest.count else damage
         affected.packs += 1
         affected.name(f"{pack.path_of(kind, name)} is damaged or altered")
-    if not damage.packs and await has_lost_a_copy(repository.blobs, repository.root):
-        damage.packs += 1
-        damage.name("a file with one of the two copies of the metadata is missing")
     return damage, older_damage
 
 

@@ -23,7 +23,7 @@ from garage_lite.services.backup.verify import verify
 from garage_lite.services.backup.walk import Resumable
 from tests.services.backup.destinations.backups import ME, back_up, block, name_of, read_back
 from tests.services.backup.repository.memory import Memory
-from tests.services.backup.round_trip import simulated
+from tests.services.backup.round_trip import backed_up, simulated
 from tests.services.backup.world import SimHost
 
 BLOCK_BYTES = 64_000
@@ -195,6 +195,7 @@ async def test_a_pass_finds_damage_in_each_kind_of_file_although_it_is_cached():
         assert not (await friend.check(10**9)).damage.count, name
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_an_interrupted_verification_continues_after_a_run_and_keeps_its_findings():
     friend = await with_backup()
@@ -217,6 +218,7 @@ async def test_an_interrupted_verification_continues_after_a_run_and_keeps_its_f
     assert (found.damage.count, found.older_damage.count) == (0, 0)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_the_record_passes_damage_only_once_the_destination_names_it(monkeypatch):
     monkeypatch.setattr(walk, "SAVE_SECONDS", 0)
@@ -250,7 +252,7 @@ async def test_repairing_a_pack_transfers_less_than_three(harm, finder, moved):
     assert (await (friend.check(1) if finder == "check" else friend.verify_elsewhere())).is_noted
     moved[:] = [blob for blob in moved if blob in own and finder == "check"]
     await friend.run()
-    assert set(moved) == own and len(moved) <= 3 * len(own)
+    assert set(moved) == own and len(moved) < 3 * len(own)
     assert path not in friend.stored and DAMAGE_FOUND not in friend.stored
     assert await read_back(friend.host, friend.elsewhere) == [set(DATA)] * 2
 
@@ -288,12 +290,29 @@ async def test_old_damage_is_read_and_is_news_only_once_and_may_end(marks):
     friend.read_bytes.clear()
     marks.clear()
     await friend.run(DATA[2:])
+    assert not [name for name, size in friend.read_bytes.items() if size > 2 * BLOCK_BYTES]
+    assert path not in friend.read_bytes
     found = await friend.check(1)
     assert found.older_damage.blocks == 2 and not found.is_advice_new and not marks
     friend.flip(path, 100)
     while friend.recorded.position is not None:
         await friend.check(10**9)
     assert not (await friend.check(10**9)).advice
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("has_two_copies", [True, False])
+@simulated
+async def test_a_lost_second_copy_is_damage_unless_an_older_release_made_none(has_two_copies):
+    if has_two_copies:
+        host = await backed_up()
+        host.files.remove(
+            await host.pack_of(bytes.fromhex((await host.root()).generations[0].manifest[0]))
+        )
+    else:
+        await back_up(host := SimHost(), DATA[:1])
+    found = await host.verify()
+    assert found.damage.count == found.is_noted == has_two_copies and not found.advice
 
 
 @simulated

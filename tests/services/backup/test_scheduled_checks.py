@@ -75,6 +75,7 @@ async def settled(service):
 async def first_backup(node, address=FRIEND):
     await node.put(a=content(1, PACKS))
     await node.service.set_schedule(address, DAY, False, OPTIONS)
+    await until_async(lambda: node.service.record.find(address).verification, 600)
     return await settled(node.service)
 
 

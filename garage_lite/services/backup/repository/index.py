@@ -52,6 +52,7 @@ _SCHEMA: Final = (
 _PRIVATE_SCHEMA: Final = (
     """CREATE TABLE listing (id INTEGER, name, size, is_index, PRIMARY KEY (id, name, is_index))
         WITHOUT ROWID""",
+    "CREATE TABLE written (id INTEGER PRIMARY KEY)",
     "CREATE TABLE found (id INTEGER, kind, size, listed_in, data)",
     "CREATE TABLE found_entries (blob, pack INTEGER, offset, length, compressed)",
 )
@@ -104,6 +105,10 @@ class Index:
         """Return whether a pack without known damage has the blob."""
         statement = "SELECT 1 FROM blobs JOIN packs ON id = pack WHERE blob = ? AND NOT is_suspect"
         return self._db.execute(statement, [blob]).fetchone() is not None
+
+    def is_just_written(self, number: int) -> bool:
+        """Return whether this job has written the pack."""
+        return bool(self._db.execute("SELECT 1 FROM written WHERE id = ?", [number]).fetchone())
 
     def contents(self, number: int) -> tuple[bytes, bytes]:
         """Return a pack's name and its verified table of contents, which is empty if unknown."""
@@ -236,6 +241,7 @@ class Index:
             listed = ((number, id_of(each)) for each in lists)
             db.executemany("UPDATE packs SET listed_in = ? WHERE id = ?", listed)
             return
+        db.execute("REPLACE INTO written VALUES (?)", [number])
         db.execute("REPLACE INTO contents VALUES (?, ?)", (number, contents))
         db.executemany(
             "REPLACE INTO entries (blob, pack, offset, length, compressed) VALUES (?, ?, ?, ?, ?)",

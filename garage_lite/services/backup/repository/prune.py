@@ -160,7 +160,7 @@ async def _replace(writer: BlobWriter, numbers: Sequence[int], *, may_write: boo
     """Remove packs, after saving each needed blob that has too few other good copies.
 
     A pack stays if such a blob can't be read, because a later read may succeed. That holds for a
-    blob that was forgotten as damaged too.
+    blob that was forgotten as damaged too, which only a verification reads again.
     """
     blobs, scratch = writer.blobs, writer.blobs.scratch
     while numbers:
@@ -218,7 +218,10 @@ async def _save(
 
     if may_write:
         needed = [each for each in needed if not writer.is_pending(each.entry.blob)]
-    if not await copy([each.entry for each in needed if each.elsewhere < each.copies]):
+    scarce = [each.entry for each in needed if each.elsewhere < each.copies]
+    has = writer.blobs.has
+    usable = await writer.blobs.scratch.run(lambda: [each for each in scarce if has(each.blob)])
+    if not await copy(usable) or len(usable) < len(scarce):
         return False
     rest = [each for each in needed if each.elsewhere >= each.copies]
     good = await _good_copies(writer.blobs, [each.entry.blob for each in rest], leaving)
@@ -228,18 +231,24 @@ async def _save(
 async def _good_copies(
     blobs: Blobs, names: Sequence[bytes], leaving: Collection[int]
 ) -> Counter[bytes]:
-    """Count the packs that stay and from which each blob can be read."""
+    """Count the packs that stay and from which each blob can be read.
+
+    Those that this job has written are not read back, which would double the traffic of a repair.
+    """
+    good = Counter[bytes]()
 
     def ranges() -> list[Range]:
         places = [place for blob in names for place in _places(blobs, blob, leaving)]
         places.sort(key=lambda place: (place[0], place[1].offset))
         found = []
         for number, group in groupby(places, itemgetter(0)):
-            name, contents = blobs.index.contents(number)
-            found += ranges_of(name, contents[0], map(itemgetter(1), group))
+            if blobs.index.is_just_written(number):
+                good.update(entry.blob for _, entry in group)
+            else:
+                name, contents = blobs.index.contents(number)
+                found += ranges_of(name, contents[0], map(itemgetter(1), group))
         return found
 
-    good = Counter[bytes]()
     if names:
         async with read_ahead(blobs.read_range, await blobs.scratch.run(ranges)) as batches:
             async for batch in batches:
