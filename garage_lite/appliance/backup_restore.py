@@ -140,7 +140,9 @@ class BackupRestore:
             raise Conflict("A node has been set up on this machine in the meantime.")
         await asyncio.to_thread(self.discard)
         backup = plan.backup
-        destination = Destination(self._restored, plan.into, addresses=self._addresses)
+        destination = Destination(
+            self._restored, plan.into, addresses=self._addresses, is_trial=plan.is_trial
+        )
         async with self._search.located(backup, plan.access) as location:
             done = await restore(
                 Host(), location, destination, report, partial=plan.partial, at_ms=backup.made_ms

@@ -102,7 +102,7 @@ def _folder(files: Files, path: str) -> FoundBackup:
 
 def search(files: Files, root: str) -> list[FoundBackup]:
     """Return the backups' folders in `root` and up to DEPTH_MAX levels below it. This blocks."""
-    from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+    from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 
     found: list[FoundBackup] = []
     waiting = deque([(root, 0)])
@@ -110,7 +110,7 @@ def search(files: Files, root: str) -> list[FoundBackup]:
         if not waiting or len(found) == FOUND_MAX:
             break
         path, depth = waiting.popleft()
-        if any(files.exists(f"{path}/{name}") for name in (ROOT, ROOT_COPY)):
+        if any(files.exists(f"{path}/{name}") for name in (ROOT, ROOT_COPY, KEY_FILE)):
             found.append(_folder(files, path))
         elif depth < DEPTH_MAX:
             try:

@@ -7,8 +7,9 @@ import contextlib
 import importlib
 from collections.abc import AsyncIterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from garage_lite.core.health.backups import FRIENDS_STATE
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
@@ -19,8 +20,6 @@ from garage_lite.web.admin.protocol.context import AdminContext
 if TYPE_CHECKING:
     from garage_lite.services.backup.repository.backend import Backend
     from garage_lite.services.friends.service import Friends
-
-STATE_NAME: Final = "friends"
 
 
 def add_friends(
@@ -33,14 +32,14 @@ def add_friends(
         await asyncio.to_thread(importlib.import_module, module)  # It would stall the event loop.
         from garage_lite.services.friends.service import Friends
 
-        return Friends(node, mesh, STATE_NAME)
+        return Friends(node, mesh, FRIENDS_STATE)
 
     @contextlib.asynccontextmanager
     async def connect(name: str) -> AsyncIterator[Backend]:
         async with (await friends.get()).connect(name) as backend:
             yield backend
 
-    has_friends = bool(node.state.get(STATE_NAME))
+    has_friends = bool(node.state.get(FRIENDS_STATE))
     friends = Lazy(load, lambda: has_friends)
     admin.services.add(FRIENDS, friends)
     backups.connect_friend = lambda name: partial(connect, name)

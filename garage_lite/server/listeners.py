@@ -116,7 +116,8 @@ async def open_listeners(
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
-        await stop.enter_async_context(in_background(deliver_events(admin)))
+        if node.platform.trial_restore is None:
+            await stop.enter_async_context(in_background(deliver_events(admin)))
         await stop.enter_async_context(in_background(watch_smart(node.disks, console.privileged)))
         _serve_peers(node, mesh, https, source, admin)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
@@ -170,7 +171,7 @@ def _serve_peers(
 
 
 def _start_port_mapping(stop: contextlib.AsyncExitStack, admin: AdminContext) -> None:
-    if admin.router_port is not None:
+    if admin.router_port is not None and not admin.facts.is_trial_restore:
         admin.router_port.start(partial(network.is_port_mapping_enabled, admin))
         stop.push_async_callback(admin.router_port.stop)
 

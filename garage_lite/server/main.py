@@ -30,6 +30,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
+from garage_lite.core.health.backups import IS_TRIAL
 from garage_lite.core.heap import give_back_free_memory, share_one_heap
 from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
 from garage_lite.core.lsm.cache import ByteCache
@@ -43,7 +44,7 @@ from garage_lite.core.optional import usable_cores
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
-from garage_lite.node import Node, Platform, running_node
+from garage_lite.node import Node, Platform, running_node, trial_restore
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
@@ -251,6 +252,9 @@ async def serving(
     listeners open. Raises GarageLiteError or OSError.
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    if trial := await asyncio.to_thread(trial_restore, files, config):
+        log.warning("%s", IS_TRIAL)
+        config = _isolated(config)
     settings, discovery = mesh_settings(config), _discovery(config)
     usable = await usable_directories(config, survey := DirectorySurvey())
     await asyncio.to_thread(check_directories, files, usable)
@@ -264,13 +268,10 @@ async def serving(
     platform = Platform(
         files, clock, entropy, pause, cluster, clocks.shared_us, file_system_warnings=warnings
     )
+    platform = replace(platform, survey=survey, card_dir=card_dir, trial_restore=trial)
     async with (
         watching_trial() as update_final,
-        running_node(
-            config,
-            key,
-            replace(platform, update_final=update_final, survey=survey, card_dir=card_dir),
-        ) as node,
+        running_node(config, key, replace(platform, update_final=update_final)) as node,
     ):
         if is_new:
             log.info(
@@ -296,6 +297,17 @@ async def serving(
             give_back_free_memory()
             log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
             yield node
+
+
+def _isolated(config: Config) -> Config:
+    """Return the settings of a trial restore, which neither looks for peers nor sends traces."""
+    return replace(
+        config,
+        bootstrap_peers=(),
+        consul_discovery=None,
+        kubernetes_discovery=None,
+        admin=replace(config.admin, trace_sink=None),
+    )
 
 
 def _discovery(config: Config) -> Callable[[Mesh], AbstractAsyncContextManager[None]]:

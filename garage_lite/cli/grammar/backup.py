@@ -63,7 +63,14 @@ COMMANDS: Final = (
         flag("--partial", "Restore even if some blocks are missing or damaged"),
         flag("--last-complete", "If the newest backup is incomplete, use the last complete one"),
         BANDWIDTH,
+        flag("--trial", "Restore a copy that does nothing in the name of the original"),
         run="local.backup:restore_backup",
+    ),
+    command(
+        "backup end-trial",
+        "Make a trial restore the real node, from its next start",
+        flag("--yes", "Confirm that the original is gone for good"),
+        run="local.backup_schedule:end_trial",
     ),
     command(
         "backup browse",
@@ -105,6 +112,13 @@ COMMANDS: Final = (
         "Type a generated passphrase back, to confirm that you have it",
         _DESTINATION,
         run="local.backup_schedule:confirm",
+    ),
+    command(
+        "backup passphrase",
+        "Change the passphrase of a backup",
+        _DESTINATION,
+        flag("--choose", "Type a new passphrase instead of getting a generated one"),
+        run="local.backup_passphrase:change",
     ),
     command(
         "backup run",

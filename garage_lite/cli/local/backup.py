@@ -261,6 +261,7 @@ def restore_backup(context: Context) -> int:
         embedded=embedded_directory(context.environ),
         owner=values["owner"],
         may_leave_config=True,
+        is_trial=values["trial"],
     )
     partial, older = values["partial"], values["last_complete"]
     location = waiting(asyncio.run(location_of(context, host, values["dest"])))

@@ -27,6 +27,7 @@ from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
 KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")
@@ -89,9 +90,9 @@ def given_retention(context: Context) -> dict[str, int]:
     }
 
 
-def given_passphrase(context: Context) -> str | None:
-    text = context.environ.get(PASSPHRASE_VARIABLE)
-    return normal_passphrase(_valid_text(text, PASSPHRASE_VARIABLE)) if text else None
+def given_passphrase(context: Context, variable: str = PASSPHRASE_VARIABLE) -> str | None:
+    text = context.environ.get(variable)
+    return normal_passphrase(_valid_text(text, variable)) if text else None
 
 
 def ask_passphrase(address: str) -> str:
@@ -100,8 +101,12 @@ def ask_passphrase(address: str) -> str:
         raise CommandFailed(
             f"The backup in {address} is encrypted. Set {PASSPHRASE_VARIABLE} to its passphrase."
         )
+    return prompt_passphrase(f"Passphrase of {address}: ")
+
+
+def prompt_passphrase(prompt: str) -> str:
     try:
-        text = getpass.getpass(printable(f"Passphrase of {address}: "))
+        text = getpass.getpass(printable(prompt))
     except (EOFError, UnicodeError):
         text = ""
     if not text:
@@ -113,6 +118,11 @@ def show_passphrase(passphrase: str) -> None:
     print(f"The passphrase of this backup is:\n\n    {passphrase}\n")
     print("Write it down and keep it away from this machine. It is not shown again, and")
     print("nothing can be restored without it.", flush=True)
+
+
+def warn_if_weak(passphrase: str) -> None:
+    if is_weak_passphrase(passphrase):
+        print_warning(f"{TOO_WEAK} `garage-lite backup passphrase` changes it.")
 
 
 def warn_unencrypted(address: str) -> None:
@@ -155,6 +165,8 @@ async def location_of(
             passphrase = new_passphrase(host.entropy.token)
             show_passphrase(passphrase)
             location = replace(location, passphrase=passphrase)
+        elif may_be_new and location.encrypt and location.passphrase is not None:
+            warn_if_weak(location.passphrase)
     elif is_encrypted:
         passphrase = location.passphrase or ask_passphrase(address)
         location = replace(location, passphrase=passphrase, encrypt=True)

@@ -14,6 +14,7 @@ from garage_lite.cli.local.backup_location import (
     given_region,
     given_retention,
     show_passphrase,
+    warn_if_weak,
     warn_unencrypted,
 )
 from garage_lite.cli.local.backup_output import (
@@ -34,7 +35,7 @@ from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import print_warning
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import IS_TRIAL, Progress
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.host import Host
@@ -127,7 +128,10 @@ async def set_destination(context: Context, api: Api, request: Json) -> Json:
         show_passphrase(generated)
         quoted = shlex.quote(address)
         print(printable(f"Then type it back with: garage-lite backup confirm {quoted}") + "\n")
-    return _of(found, address) or {**found["schedule"], "destination": address}
+    own = _of(found, address)
+    if "passphrase" in request and own and own["isEncrypted"] and not own["generations"]:
+        warn_if_weak(request["passphrase"])
+    return own or {**found["schedule"], "destination": address}
 
 
 def _of(status: Json, address: str | None) -> Json | None:
@@ -141,6 +145,15 @@ async def confirm(context: Context, api: Api) -> None:
     request = {"destination": address, "passphrase": typed}
     await api.call("ConfirmBackupPassphrase", request, named=False)
     print("The passphrase is correct.")
+
+
+async def end_trial(context: Context, api: Api) -> None:
+    context.require_yes(
+        "This node will write to the original's backups and act in its name. Stop the original for"
+        " good, and add --yes to confirm."
+    )
+    await api.call("EndTrialRestore", named=False)
+    print("Restart the node. It then continues the backups, and everything else is on again.")
 
 
 def _interval(seconds: int) -> str:
@@ -279,6 +292,8 @@ def _print_status(found: Json) -> None:
         blocks[-1].append(("In no backup:", names_of(buckets)))
     if found["unavailableReason"] is not None:
         blocks[-1].append(("Unavailable:", found["unavailableReason"]))
+    elif found.get("isTrialRestore"):
+        blocks[-1].append(("Trial:", IS_TRIAL))
     for number, rows in enumerate(blocks):
         if number:
             print()

@@ -8,16 +8,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import Enum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.schedule import Schedule
+from garage_lite.core.text.coded import coded
 
 TAG: Final = 1
 STATE_NAME: Final = "backups"
 DESTINATIONS_NAME: Final = "backup destinations"
 STATE_NAMES: Final = (STATE_NAME, DESTINATIONS_NAME)
+FRIENDS_STATE: Final = "friends"
+FORMER_MEMBERS_STATE: Final = "former cluster"
+"""The ids of the members of the cluster that the node was restored from, as a JSON list."""
+CLUSTER_STATE_NAMES: Final = (*STATE_NAMES, FRIENDS_STATE, FORMER_MEMBERS_STATE)
+"""What a restored cluster needs of one member's state to continue its backups."""
 SECRETS_NAME: Final = "backup-secrets.json"
 """The file in the metadata directory with the destinations' passphrases and credentials."""
 DESTINATIONS_MAX: Final = 8
@@ -46,6 +53,22 @@ _ONE_GENERATION: Final = (1, 0, 0, 0)
 
 class PassphraseRequired(InvalidArgument):
     """The destination is encrypted, and its passphrase is missing or wrong."""
+
+
+class TrialRestore(Enum):
+    """Why a restored node is only a copy, which must not act in the name of the original."""
+
+    REQUESTED = "requested"
+    BESIDE = "beside"
+    """It was restored beside the original. A command may still start its backups."""
+
+
+IS_TRIAL: Final = coded(
+    "backup.trial",
+    "This node is a trial restore. Its backups, friends, alerts, notifications and router ports are"
+    " off. To make it the real node, stop the original for good, run `garage-lite backup"
+    " end-trial`, and restart this one.",
+)
 
 
 class GoodBackup(NamedTuple):
@@ -177,6 +200,8 @@ class ScheduleOptions:
     bandwidth: str | None = None
     retention: Mapping[str, int] = field(default_factory=dict)
     """The numbers to change, by their names in RETENTION_FIELDS."""
+    refuse_weak: bool = False
+    """Whether a new backup needs a passphrase that is hard to guess."""
     leave_out: tuple[str, ...] = ()
     include: tuple[str, ...] = ()
     """These two have the names or ids of buckets."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.health.conditions import ConditionKind
@@ -56,8 +57,11 @@ class AlertService:
             self.heartbeat.tick()
 
     def _configure(self, *, is_starting: bool = False) -> None:
-        self._dispatcher.configure(destinations(self._context))
-        if (url := heartbeat_url(self._context)) is None:
+        wanted, url = destinations(self._context), heartbeat_url(self._context)
+        if self._context.facts.is_trial_restore:  # Its heartbeat would hide the original's outage.
+            wanted, url = replace(wanted, channels={}), None
+        self._dispatcher.configure(wanted)
+        if url is None:
             self.heartbeat = None
         elif self.heartbeat is None or self.heartbeat.url != url:
             from garage_lite.services.alerts.heartbeat import Heartbeat

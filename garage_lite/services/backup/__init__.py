@@ -8,6 +8,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     backends/      the kinds of destination
     location       the address of a destination, and what opens it
     roots          decides which root counts, and whether a node may replace it
+    lost_roots     finds the generations of a backup that has lost both roots
     opening        connects to a destination, locks it and opens its backup
     caches         where a node keeps the cache of each backup
     format1        reads and converts the folders of format 1
@@ -28,6 +29,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     changes        finds what has changed since the previous generation
     copying        copies the rows and blocks of a source
     create         adds a generation to a backup
+    passphrase_change changes the passphrase, through a node or without one
     verify         checks a backup, in full or its next part
     walk           reads its files in turn, and keeps the position
     verdicts       remembers what each generation lacks
@@ -36,6 +38,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     repair         prepares a run to replace them
     destination    decides where a restore puts the node and its settings
     restore        checks a backup and an empty node, and restores the one into the other
+    continuing     what a restored node needs to continue its backups
     filling        writes a generation into the stores of that node
     derived        derives the rows that a generation leaves out
     reading        reads a set of blobs from a backup of either format

@@ -27,7 +27,7 @@ from garage_lite.core.errors import (
     StorageFailed,
     Unavailable,
 )
-from garage_lite.core.health.backups import STATE_NAMES
+from garage_lite.core.health.backups import CLUSTER_STATE_NAMES
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.rowkeys import Table, object_prefix_of, partition_of_row, table_of
@@ -58,7 +58,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 RETRY_SECONDS: Final = (1, 2, 4, 8, 16)
 """The pauses after failed reads. A run takes hours, and should outlast the restart of a node."""
-_KEPT_STATE: Final = (agreed_time.STATE_NAME, *STATE_NAMES)
+_KEPT_STATE: Final = (agreed_time.STATE_NAME, *CLUSTER_STATE_NAMES)
 """The state of this node that a restored cluster continues with."""
 _REPAIRED_TABLES: Final = (Table.OBJECT, Table.UPLOAD)
 """Their reads decide whether an interrupted write counts, as those of clients do. Repairing other

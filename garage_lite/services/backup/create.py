@@ -34,6 +34,7 @@ from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.left_out import BucketChanges, in_history, last_choice, left_out_of
 from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.lost_roots import with_root
 from garage_lite.services.backup.opening import Repository, claim_repository
 from garage_lite.services.backup.repair import Repair, VerifyLater
 from garage_lite.services.backup.repository.backend import (
@@ -51,6 +52,7 @@ from garage_lite.services.backup.repository.tables import (
     read_tables,
     write_manifest,
 )
+from garage_lite.services.backup.roots import is_inherited
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.space import require_space
 from garage_lite.services.backup.staging import Staging
@@ -134,9 +136,12 @@ async def _compare(source: BackupSource, address: str, root: Root) -> None:
     keeps the complete generations. An incomplete one might be dropped, so the run is refused."""
     claimant = source.claimant
     for newest in root.generations[:1]:
-        if claimant.members and (newest.members or root.owner != claimant.owner):
+        saved = Saved.of(newest)
+        if is_inherited(root, claimant):
+            saved = saved._replace(run=0, sequence=0)  # They are another node's numbers.
+        elif claimant.members and (newest.members or root.owner != claimant.owner):
             return  # The state of one member says nothing about the state of the cluster.
-        if await source.compare(address, Saved.of(newest)) and not newest.is_complete:
+        if await source.compare(address, saved) and not newest.is_complete:
             raise BackupFailed(
                 f"{address} holds a newer backup than the state that this node was restored to. It"
                 f" is incomplete, and was left unchanged. {ADVICE}."
@@ -168,11 +173,14 @@ class _Run:
             await note_whole(blobs, generation, losses)
         return generation
 
-    async def _commit(self, generation: Generation) -> None:
+    def _root_with(self, generation: Generation) -> Root:
         old = self.repository.root
         generations = (generation, *(each for each in old.generations if not each.is_checkpoint))
         root = replace(old, retention=self.retention or old.retention, generations=generations)
-        await commit_generations(self.repository, self.writer, root.retained())
+        return replace(root, owner=self.source.claimant.owner).retained()
+
+    async def _commit(self, generation: Generation) -> None:
+        await commit_generations(self.repository, self.writer, self._root_with(generation))
 
     async def _write(self, changes: Changes | None) -> Generation:
         source, repository, blobs = self.source, self.repository, self.repository.blobs
@@ -202,16 +210,20 @@ class _Run:
     async def _checkpoint(self, copy: Copy, staging: Staging, tables: Tables) -> Generation:
         totals, unsent = await copy.totals()
         totals = totals._replace(block_bytes=totals.block_bytes + copy.wanted_bytes)
-        generation = await self._generation(staging, tables, totals, unsent, [])
-        history = generation.history | {CHECKPOINT: True}
-        return replace(generation, problems=[UNFINISHED, *generation.problems], history=history)
+        return await self._generation(staging, tables, totals, unsent, [], is_checkpoint=True)
 
     async def _generation(
-        self, staging: Staging, tables: Tables, totals: Totals, lost: int, problems: list[str]
+        self,
+        staging: Staging,
+        tables: Tables,
+        totals: Totals,
+        lost: int,
+        problems: list[str],
+        *,
+        is_checkpoint: bool = False,
     ) -> Generation:
         """Write the manifest."""
         origin = await self.source.origin()
-        manifest = await write_manifest(self.writer, Manifest(origin.settings, tables))
         summary = Summary(
             origin.made_ms,
             origin.hostname,
@@ -223,9 +235,9 @@ class _Run:
             origin.run,
         )
         left_out = {b: name for b, name in self.left_out.items() if b in staging.buckets}
-        return Generation(
+        generation = Generation(
             summary,
-            manifest,
+            [],
             totals.metadata_bytes,
             totals.block_bytes,
             lost,
@@ -233,6 +245,16 @@ class _Run:
             list(self.source.claimant.members),
             origin.history | in_history(left_out),
         )
+        if is_checkpoint:
+            problems, history = [UNFINISHED, *generation.problems], generation.history
+            generation = replace(
+                generation, problems=problems, history=history | {CHECKPOINT: True}
+            )
+        settings = origin.settings
+        if self.repository.keys.is_encrypting:
+            settings = with_root(settings, self._root_with(generation))
+        manifest = await write_manifest(self.writer, Manifest(settings, tables))
+        return replace(generation, manifest=manifest)
 
 
 async def _previous_tables(repository: Repository) -> Tables:

@@ -13,7 +13,7 @@ import copy
 import json
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -25,10 +25,11 @@ from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.config.secret_files import RPC_SECRET_BYTES
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
-from garage_lite.core.health.backups import SECRETS_NAME
+from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
 from garage_lite.core.store.keyring.key_file import decode_key_file
+from garage_lite.node import TRIAL_MARKER
 from garage_lite.services.backup.cluster_keys import restored_key_file
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -52,6 +53,7 @@ _MEMBER_SETTINGS: Final = (
 )
 _FORMER_SECRET: Final = "former rpc_secret"
 """The entry that marks the result of `for_new_cluster`."""
+_FORMER_MEMBERS: Final = "former members"
 Table = dict[str, Any]
 
 
@@ -74,6 +76,8 @@ class Destination:
     setting. None removes one."""
     may_leave_config: bool = False
     """Whether `into` gets its own configuration if the existing one puts a node elsewhere."""
+    is_trial: bool = False
+    """Whether the node is only a copy, which must not act in the name of the original."""
 
 
 @dataclass(slots=True)
@@ -106,7 +110,9 @@ class Plan:
         return f"garage-lite -c {shlex.quote(self.config_file or '')} server"
 
 
-def for_new_cluster(host: Host, settings: Mapping[str, Any]) -> dict[str, Any]:
+def for_new_cluster(
+    host: Host, settings: Mapping[str, Any], members: Sequence[str] = ()
+) -> dict[str, Any]:
     """Return a cluster member's settings with a new key and secret, and without its peers.
 
     The old members may still exist. They must neither find nor accept the restored node, whose
@@ -125,7 +131,7 @@ def for_new_cluster(host: Host, settings: Mapping[str, Any]) -> dict[str, Any]:
             table["rpc_admission"] = "explicit"
         saved[CONFIG_NAME] = _toml(table)
     files = {name: base64.b64encode(content).decode() for name, content in saved.items()}
-    return {**settings, "files": files, _FORMER_SECRET: former}
+    return {**settings, "files": files, _FORMER_SECRET: former, _FORMER_MEMBERS: members}
 
 
 def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -> Plan:
@@ -151,9 +157,12 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
                 )
             # As a plain node, so that the copy takes none of an appliance's own files.
             kind = "file" if settings["kind"] == "appliance" else settings["kind"]
+            original = plan
             plan = plan_restore(
                 host, {**settings, "kind": kind}, replace(wanted, config_file=beside)
             )
+            if not wanted.is_trial:
+                _mark_beside(host, plan, original, settings)
             same = "addresses" if is_new else "id and addresses"
             plan.notes.append(
                 f"{config_file} and its node are unchanged. This copy has the same {same}, so do"
@@ -170,13 +179,29 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
         plan.key_ids = decode_key_file(saved[CLUSTER_KEYS_NAME], plan.key_file).keys.ids()
         plan.notes.append(f"The cluster key is in {plan.key_file}.")
     plan.files = own | plan.files
+    plan.files[f"{plan.metadata_dir}/{TRIAL_MARKER}"] = b"" if wanted.is_trial else None
+    if wanted.is_trial:
+        plan.notes.append(IS_TRIAL)
     if is_new:
         plan.notes.append(
             "This is the first node of a new cluster, with a new id and a new RPC secret. It holds"
-            " the only copy of the data until you add nodes. Those must start empty. It does not"
-            " write into the old cluster's backups, so schedule its own in a new place."
+            " the only copy of the data until you add nodes. Those must start empty. Unless it is a"
+            " trial, it takes over the old cluster's backups."
         )
     return plan
+
+
+def _mark_beside(host: Host, plan: Plan, other: Plan, settings: Mapping[str, Any]) -> None:
+    """Make the copy a trial if the node that is configured here is its original."""
+    try:
+        node = read_whole(host.files, f"{other.metadata_dir}/{PUBLIC_NAME}", MIB)
+    except PermissionError:  # Then the copy can't tell either when the original is gone.
+        node = plan.node
+    if node and (node == plan.node or node.hex() in settings.get(_FORMER_MEMBERS, ())):
+        lines = node.hex(), other.metadata_dir, host.resolve(other.config_file or "/")
+        marker = "\n".join(lines).encode(errors="surrogateescape")
+        plan.files[f"{plan.metadata_dir}/{TRIAL_MARKER}"] = marker
+        plan.notes.append(IS_TRIAL)
 
 
 def _refuse_peers(host: Host, table: Table, config_file: str, former_secret: str) -> None:
@@ -290,6 +315,8 @@ def _with_new_config(
                 section = table.setdefault(setting.partition(".")[0], section)
             section[name] = f"{metadata_dir}/{setting.removesuffix('_file')}"
     _set_addresses(table, wanted.addresses)
+    if wanted.is_trial and into is not None:
+        _move_sockets(table, into)
     plan = _directories(host, table, config_file, appliance)
     _add_named_files(host, plan, table, saved)
     if _FORMER_SECRET in settings:  # An old member may have left its secret there.
@@ -306,6 +333,15 @@ def _set_addresses(table: Table, addresses: Mapping[str, str | None]) -> None:
             _setting(table, setting)[0].pop(name, None)
         else:
             (table.setdefault(section, {}) if section else table)[name] = address
+
+
+def _move_sockets(table: Table, directory: str, prefix: str = "") -> None:
+    """A node replaces a Unix socket that exists, even if the original is listening on it."""
+    for name, value in table.items():
+        if isinstance(value, dict):
+            _move_sockets(value, directory, f"{name}-")
+        elif name.endswith("bind_addr") and "/" in str(value):
+            table[name] = f"{value[: value.index('/')]}{directory}/{prefix}{name}.sock"
 
 
 def _setting(table: Table, setting: str) -> tuple[Table, str]:

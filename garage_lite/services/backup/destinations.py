@@ -15,7 +15,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
-from garage_lite.core.health.backups import FRIEND_PREFIX, BackupRecord, BackupSchedule, FailedRun
+from garage_lite.core.health.backups import (
+    FRIEND_PREFIX,
+    IS_TRIAL,
+    BackupRecord,
+    BackupSchedule,
+    FailedRun,
+    TrialRestore,
+)
 from garage_lite.node import Node
 from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.folder_disks import FolderDisks
@@ -58,6 +65,25 @@ class Destinations:
         self.disks.keep_only(self.addresses())
         self._readers: dict[str, Readers] = {}
         self._recording = asyncio.Lock()
+        self.held = self._of_the_original() if node.platform.trial_restore else set[str]()
+        """The destinations whose jobs are off, because this node is a trial restore."""
+
+    def _of_the_original(self) -> set[str]:
+        from garage_lite.services.backup.history import ancestry_of
+
+        restored_ms = next(iter(ancestry_of(self.node.state.get).made_ms), None)
+        is_requested = self.node.platform.trial_restore is TrialRestore.REQUESTED
+        return {
+            each.address
+            for each in self.record.destinations
+            if is_requested or restored_ms is None or each.since_ms <= restored_ms
+        }
+
+    def release(self, address: str | None) -> None:
+        """The owner has asked for jobs that a trial restore holds back. Raises CallerError."""
+        if self.node.platform.trial_restore is TrialRestore.REQUESTED:
+            raise NotAllowedHere(IS_TRIAL)
+        self.held.difference_update(self.chosen(address))
 
     # --- the record
 
@@ -130,6 +156,7 @@ class Destinations:
         return Location(
             address,
             passphrase=secrets.passphrase,
+            former_passphrases=secrets.former,
             encrypt=schedule.is_encrypted,
             credentials=secrets.credentials,
             region=schedule.region,

@@ -38,7 +38,7 @@ from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.health.backups import STATE_NAMES, BackupRecord, Progress
+from garage_lite.core.health.backups import CLUSTER_STATE_NAMES, BackupRecord, Progress
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
@@ -56,6 +56,7 @@ from garage_lite.core.store.keyring.records import PREFIX as KEY_PREFIX
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.services.backup.contents import LOCAL_TABLES
+from garage_lite.services.backup.continuing import prepare_to_continue
 from garage_lite.services.backup.derived import DerivedRows
 from garage_lite.services.backup.destination import Plan
 from garage_lite.services.backup.format1 import extract_metadata
@@ -79,8 +80,7 @@ _MEMBER_SETTINGS: Final = tuple(
     for name in (b"events:", b"hosts:", b"recovery-kits", b"router-ports")
 )
 """The beginnings of the settings that describe a cluster's members."""
-_KEPT_STATE: Final = frozenset(map(state_row, (RUNNING_TIME, *STATE_NAMES)))
-"""With the backup schedule, the owner is alerted until the new cluster has a destination."""
+_KEPT_STATE: Final = frozenset(map(state_row, (RUNNING_TIME, *CLUSTER_STATE_NAMES)))
 
 
 def is_for_new_cluster(key: bytes) -> bool:
@@ -137,6 +137,7 @@ class Filling:
             if generation.members or any(table_of(e.first) == Table.NODE for e in self._found.lost):
                 await self._commit(store, {LAYOUT_ROW: None})
                 await self._start_cluster(replica, state)
+            await prepare_to_continue(self._repository, generation, self._plan, state)
             if self._repository.location.is_compromised:
                 await self._end_offsite_backups(state)
             async with self._open_blocks(store, replica, state) as blocks:

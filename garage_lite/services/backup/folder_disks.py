@@ -12,7 +12,7 @@ from garage_lite.core.disk.monitor import Disk, Disks
 from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole
 from garage_lite.services.backup.location import FolderDisk
-from garage_lite.services.backup.repository.backend import ROOT, ROOT_COPY
+from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 
 
 class FolderDisks:
@@ -67,7 +67,9 @@ class FolderDisks:
         return disk is not None and bool({Cause.NO_SPACE, Cause.READ_ONLY} & {*disk.health.causes})
 
     def _has_root(self, address: str) -> bool:
-        return any(self._disks.files.exists(f"{address}/{name}") for name in (ROOT, ROOT_COPY))
+        return any(
+            self._disks.files.exists(f"{address}/{name}") for name in (ROOT, ROOT_COPY, KEY_FILE)
+        )
 
 
 def _id(address: str) -> str:

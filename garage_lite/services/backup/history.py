@@ -18,8 +18,9 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import DamagedRow
-from garage_lite.core.health.backups import BackupRecord
+from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
+from garage_lite.services.backup.location import Ancestry
 from garage_lite.services.backup.repository.root import Generation
 
 RESTORED_STATE: Final = "restored backup"
@@ -113,6 +114,16 @@ class NodeHistory:
 
 def _words(loss: Loss) -> str:
     return loss.kind.value.replace("_", " ").replace("wal", "WAL")
+
+
+def ancestry_of(state: Callable[[str], bytes | None]) -> Ancestry:
+    """It is in the metadata, so a node that has lost that inherits no backup."""
+    history = NodeHistory(state, int, tuple)
+    nodes, restored = history._json(FORMER_MEMBERS_STATE) or (), history._json(RESTORED_STATE)
+    if restored is None:
+        return Ancestry(nodes)
+    schedules = BackupRecord.load(history._get).destinations
+    return Ancestry(nodes, [restored[0], *(each.good_ms for each in schedules if each.good_ms)])
 
 
 def restored_state(generation: Generation, token: bytes) -> bytes:

@@ -80,6 +80,8 @@ class Location:
     """Whether a person waits for the response, so that its first reads go before others."""
     is_compromised: bool = False
     """Whether an intruder may have the secrets of the node that made the backup."""
+    former_passphrases: Sequence[str] = field(default=(), repr=False)
+    """A backup that opens with one of them gets `passphrase` when it is next claimed."""
     on: FolderDisk | None = field(default=None, repr=False, compare=False)
     """With it, calls fail once the folder's disk is not responding. A command waits instead."""
     waiting: Waiting | None = field(default=None, repr=False, compare=False)
@@ -105,6 +107,15 @@ class Seen(NamedTuple):
     is_encrypted: bool = False
 
 
+class Ancestry(NamedTuple):
+    """What a restored node knows of the cluster that it may have been restored from."""
+
+    nodes: Sequence[str] = ()
+    """The hex ids of its members."""
+    made_ms: Sequence[int] = ()
+    """The times of some of its generations. A restore by an older release left only these."""
+
+
 @dataclass(frozen=True, slots=True)
 class Claimant:
     """The node that is about to write a backup."""
@@ -118,6 +129,9 @@ class Claimant:
     """The hex ids of the cluster's nodes. It is empty for a single node."""
     seen: Mapping[str, Seen] = field(default_factory=dict)
     """By address, and by `disk_key` for the backups that a folder held before."""
+    ancestry: Ancestry = Ancestry()
+    lease_name: str = ""
+    """Who holds the lease of an off-site backup, if that is not the node itself."""
 
     def seen_at(self, address: str, backup: str = "") -> Seen | None:
         """Return what was last written to the backup with this id there, or else to any."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import logging
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.services.backup import format1, roots
+from garage_lite.services.backup import format1, lost_roots, roots
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import Forwarding, paced
@@ -22,6 +23,7 @@ from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
 from garage_lite.services.backup.readers import Sharing
 from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
     Backend,
     BackupDamaged,
     BackupFailed,
@@ -35,11 +37,13 @@ from garage_lite.services.backup.repository.keys import Keys, WrappedKey
 from garage_lite.services.backup.repository.pack import PACKS
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import (
+    KEY_FILE_BYTES_MAX,
     ROOT,
     ROOT_BYTES_MAX,
     ROOT_COPY,
     Generation,
     Root,
+    encode_key_file,
     encode_root,
 )
 
@@ -55,6 +59,8 @@ __all__ = [
     "describe",
     "open_repository",
 ]
+
+log = logging.getLogger(__name__)
 
 _COPIES: Final = (ROOT, ROOT_COPY)
 _HEADER_BYTES: Final = 512
@@ -87,10 +93,22 @@ class _Destination:
         if location.readers is not None:
             self.backend = _SparingReaders(self.backend, location.readers)
         self.copies: dict[str, bytes | None] = {}
+        self.key_file: bytes | None = None
+        self.outdated: set[WrappedKey] = set()
+        """The wrapped keys that only a former passphrase has opened."""
         self._unwrap = functools.lru_cache(2)(self._derive_keys)
+        self._recovered: roots.Found | None = None
 
     def _derive_keys(self, wrapped: WrappedKey) -> Keys | None:
-        return Keys.unwrap(wrapped, self.location.passphrase or "")
+        keys = Keys.unwrap(wrapped, self.location.passphrase or "")
+        for former in self.location.former_passphrases:
+            if keys is None and (keys := Keys.unwrap(wrapped, former)) is not None:
+                self.outdated.add(wrapped)
+        return keys
+
+    async def read_key_file(self) -> bytes | None:
+        self.key_file = await self.backend.read(KEY_FILE, 0, KEY_FILE_BYTES_MAX)
+        return self.key_file
 
     async def free_bytes(self) -> int | None:
         return None if self._space is None else await self._space.free_bytes()
@@ -121,8 +139,30 @@ class _Destination:
         if self.folder is not None:
             self.folder.check_roots_readable()
         if all(data is None for data in self.copies.values()):
-            return None
-        return await self.run(roots.newest_root, self.copies, self.location, self._unwrap)
+            is_used = await self.read_key_file() is not None and await _has_packs(self.backend)
+            return await self._recover_root() if is_used else None
+        try:
+            return await self.run(roots.newest_root, self.copies, self.location, self._unwrap)
+        except BackupDamaged:
+            await self.read_key_file()
+            if (found := await self._recover_root()) is None:
+                raise
+            return found
+
+    async def _recover_root(self) -> roots.Found | None:
+        """Return what the key file and the packs tell of a backup that has lost both roots."""
+        if self._recovered is None:
+            found = await self.run(roots.in_key_file, self.key_file, self.location, self._unwrap)
+            if found is None:
+                return None
+            log.warning(
+                "Both copies of the root in %s are lost. Its packs are searched for generations",
+                self.location.address,
+            )
+            async with self.blobs(found.keys, found.root.id) as blobs:
+                root = await lost_roots.find_in_packs(blobs, found.root)
+            self._recovered = found._replace(root=root)
+        return self._recovered
 
     async def intact_root(self) -> roots.Found:
         found, address = await self.find_root(), self.location.address
@@ -134,7 +174,7 @@ class _Destination:
             if self.folder is not None and await _has_packs(self.backend):
                 raise roots_lost(address)
             raise NoBackup(f"{address} is not a Garage Lite backup: it has no file {ROOT}.")
-        if not found.current:
+        if not (found.current or found.root.generations):
             raise roots.both_damaged(address)
         return found
 
@@ -173,7 +213,7 @@ class Repository:
         self.backend, self.folder = destination.backend, destination.folder
         self.root, self.keys = found.root, found.keys
         self.damaged_roots = found.damaged
-        """The names of the copies of the root file that are damaged or missing."""
+        """The names of the copies of the root, and of the key file, that are damaged or missing."""
         self.is_new = False
         """Whether the backup was created when it was claimed."""
         self.mount = ""
@@ -181,6 +221,7 @@ class Repository:
         self.is_root_unsure = False
         """Whether a commit has failed in a way that may have replaced the root all the same."""
         self._current = found.current
+        self._has_key_file = found.root.has_key_file
         self._claimant: Claimant | None = None
 
     @property
@@ -219,6 +260,7 @@ class Repository:
         seen = claimant.seen_at(self.location.address, own) or Seen(own, 0)
         sequence = max(self.root.sequence, seen.sequence if seen.id == own else 0) + 1
         root = replace(root, id=own, sequence=sequence, owner=claimant.owner)
+        root = replace(root, has_key_file=self._has_key_file)
         data = await self.run(encode_root, root, self.keys, entropy.token)
         if await self.has_changed():
             raise BackupFailed(
@@ -249,6 +291,29 @@ class Repository:
         self.is_root_unsure = False
         self._current = [*self._current, name] if root is self.root else [name]
         self.root, self._destination.copies[name] = root, data
+
+    async def _write_key_file(self) -> None:
+        data = await self.run(encode_key_file, self.root, self.keys, self.host.entropy.token)
+        await self.backend.write(KEY_FILE, [data])
+        self._has_key_file = True
+
+    async def change_passphrase(self, passphrase: str) -> None:
+        """Wrap the master key anew in each file that holds it. After an interruption, the old or
+        the new passphrase opens the backup, and the next writer makes the files agree."""
+        self.keys = await self.run(self.keys.wrapped_with, passphrase, self.host.entropy.token)
+        await self._write_key_file()
+        await self.commit(self.root)
+
+    async def _renew_keys(self) -> None:
+        """Finish a change of the passphrase, and replace a damaged or missing key file."""
+        destination = self._destination
+        with contextlib.suppress(DestinationFull):  # Pruning must be able to make room first.
+            if self.keys.wrapped in destination.outdated:
+                await self.change_passphrase(self.location.passphrase or "")
+            elif roots.is_key_file_of(await destination.read_key_file(), self.keys):
+                self._has_key_file = True
+            else:
+                await self._write_key_file()
 
     async def damage_found(self) -> bool:
         """Return whether damage was found that no run has repaired yet."""
@@ -288,6 +353,10 @@ async def open_repository(
         if not found.root.generations:
             raise _unfinished(location.address)
         repository = Repository(destination, found)
+        if found.root.has_key_file and not roots.is_key_file_of(
+            await destination.read_key_file(), found.keys
+        ):
+            repository.damaged_roots = [*found.damaged, KEY_FILE]
         async with destination.blobs(found.keys, found.root.id, trust_cache=trust_cache) as blobs:
             repository.blobs = blobs
             yield repository
@@ -315,7 +384,7 @@ async def claim_repository(
                 await destination.s3.prepare(claimant, create=create and _can_create(location))
             # Nothing is written to a destination that is refused, not even the lock.
             await _accepted_root(destination, claimant, force, create)
-            lock = leased(destination.backend, host, claimant.owner.node)
+            lock = leased(destination.backend, host, claimant.lease_name or claimant.owner.node)
             destination.backend = await stack.enter_async_context(lock)
         else:
             if not await folder.exists():
@@ -334,6 +403,8 @@ async def claim_repository(
         repository.is_new, repository._claimant = is_new, claimant
         if is_new:
             await repository.commit(found.root)
+        if found.keys.is_encrypting:
+            await repository._renew_keys()
         if folder is not None:
             repository.mount = await folder.mount_point()
             if load and not is_new:
@@ -369,7 +440,7 @@ async def _accepted_root(
     """Return the root if the claimant may replace it, or None if it may start a new backup."""
     location, found = destination.location, await destination.find_root()
     if found is not None:
-        roots.check_owner(found.root, claimant, location)
+        roots.check_owner(found.root, claimant, location, force)
     else:
         _check_may_create(location, create)
         if destination.folder is not None:
@@ -440,5 +511,5 @@ async def describe(host: Host, location: Location) -> Description:
         except WrongPassphrase:
             if location.passphrase:
                 raise
-        is_encrypted = roots.is_encrypted(destination.copies)
+        is_encrypted = roots.is_encrypted({**destination.copies, KEY_FILE: destination.key_file})
         return Description(location.address, is_encrypted, await destination.damage_found(), root)

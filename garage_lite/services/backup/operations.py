@@ -67,6 +67,7 @@ def _options(fields: AdminFields) -> ScheduleOptions:
         credentials=None if key is None or secret is None else (trim(key), trim(secret), token),
         region=fields.optional_text("region"),
         bandwidth=fields.optional_text("bandwidth"),
+        refuse_weak=fields.flag("refuseWeakPassphrase"),
         retention=fields.inner("retention", _retention) or {},
         leave_out=tuple(fields.texts("leaveOut")),
         include=tuple(fields.texts("include")),
@@ -122,6 +123,25 @@ async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
+@changes("ChangeBackupPassphrase", password=True, refresh=False)
+async def change_passphrase(context: AdminContext, fields: AdminFields) -> Any:
+    destination, chosen = fields.text("destination"), fields.optional_text("passphrase")
+    generated = fields.optional_text("generatedPassphrase")
+    fields.end()
+    if (chosen is None) == (generated is None):
+        raise bad_request("Give either passphrase or generatedPassphrase.")
+    backups = context.services.require(BACKUPS)
+    await backups.change_passphrase(destination, chosen or generated or "", chosen is None)
+    return _status(context)
+
+
+@changes("EndTrialRestore", body=Body.NONE, password=True, refresh=False)
+async def end_trial(context: AdminContext, fields: AdminFields) -> Any:
+    fields.end()
+    await context.services.require(BACKUPS).end_trial()
+    return _status(context)
+
+
 @reads("ListBackupGenerations", "destination", refresh=False)
 async def list_generations(context: AdminContext, fields: AdminFields) -> Any:
     destination = fields.text("destination")
@@ -151,6 +171,7 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "isOverdue": any(backups.record.is_overdue(each, now_ms) for each in destinations),
         "isRunning": backups.is_running,
         "progress": _progress(backups.progress),
+        "isTrialRestore": context.facts.is_trial_restore,
         "unavailableReason": backups.refusal,
         "destinations": [
             _destination(backups, each, now_ms) | space_json(context, each, now_ms)

@@ -36,7 +36,7 @@ from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.left_out import BucketChanges, from_older_node
-from garage_lite.services.backup.location import Claimant, Location, Seen
+from garage_lite.services.backup.location import Ancestry, Claimant, Location, Seen
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.priorities import Claim
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -163,6 +163,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
                 raise
         case ["reserve", str()]:
             return None
+        case ["ancestry"]:
+            return list(source.claimant.ancestry)
         case ["left out", str() as address, list() as last, [list() as more, list() as fewer]] if (
             _are_ids(last) and all(isinstance(each, str) for each in (*more, *fewer))
         ):
@@ -270,6 +272,11 @@ class _RemoteSource:
         self._session, owner, directories, mounts, members, seen = opened
         roots = {address: Seen(*each) for address, each in seen.items()}
         self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
+        try:
+            self.claimant = replace(self.claimant, ancestry=Ancestry(*await self.call("ancestry")))
+        except BackupFailed as error:  # An older node does not know the request.
+            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+                raise
         return True
 
     async def reserve(self, address: str) -> None:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from garage_lite.services.backup import format1
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
     BackupDamaged,
     BackupFailed,
     WrongPassphrase,
@@ -22,6 +23,7 @@ from garage_lite.services.backup.repository.root import (
     Owner,
     Root,
     format_of,
+    has_right_checksum,
     open_root,
     parse_root,
 )
@@ -39,7 +41,8 @@ class Found(NamedTuple):
     root: Root
     keys: Keys
     damaged: list[str]
-    """The copies that are damaged or missing. If both are, the root has only its owner."""
+    """The copies that are damaged or missing. If both are, the root has only what was found
+    elsewhere."""
     current: list[str]
     """The copies that hold this root. After a crash, the other one may be older."""
 
@@ -68,7 +71,7 @@ def newest_root(
     If one copy is encrypted, a plain one counts as damaged, because anybody could have written it.
     """
     address = location.address
-    version = max(format_of(data or b"") or 0 for data in copies.values())
+    version = _format(copies)
     if version > FORMAT:
         raise BackupFailed(
             f"{address} was written by a newer version of Garage Lite (backup format"
@@ -90,7 +93,34 @@ def newest_root(
     # In format 1 there is no sequence, and the first copy counts.
     root = max(good.values(), key=lambda each: each.sequence)
     current = [name for name in good if good[name] == root]
-    return Found(root, keys, [name for name in copies if name not in good], current)
+    # After an interrupted change of the passphrase, one copy needs the other passphrase.
+    usable = [name for name in good if _wrapped_key(copies[name]) == keys.wrapped]
+    return Found(root, keys, [name for name in copies if name not in usable], current)
+
+
+def _format(copies: Copies) -> int:
+    """Return the newest format that a copy states. A damaged one counts only if all are."""
+    found = [data for data in copies.values() if data]
+    if any((format_of(data) or 0) > FORMAT for data in found):
+        found = [data for data in found if has_right_checksum(data)] or found
+    return max((format_of(data) or 0 for data in found), default=0)
+
+
+def in_key_file(
+    data: bytes | None, location: Location, unwrap: Callable[[WrappedKey], Keys | None]
+) -> Found | None:
+    """Return the keys and a root without generations, unless the key file is damaged or missing.
+
+    Raises WrongPassphrase.
+    """
+    keys = _keys({KEY_FILE: data}, location, unwrap)
+    root = _decode(data or b"", keys) if keys.is_encrypting else None
+    return None if root is None else Found(root, keys, [ROOT, ROOT_COPY], [])
+
+
+def is_key_file_of(data: bytes | None, keys: Keys) -> bool:
+    """Return whether it is intact, and opens with the same passphrase as the root."""
+    return _wrapped_key(data) == keys.wrapped and _decode(data or b"", keys) is not None
 
 
 def _keys(copies: Copies, location: Location, unwrap: Callable[[WrappedKey], Keys | None]) -> Keys:
@@ -114,7 +144,7 @@ def _decode(data: bytes, keys: Keys) -> Root | None:
     sealed = parse_root(data)
     if sealed is None:
         return None if keys.is_encrypting else format1.decode_index(data)
-    return open_root(sealed, keys) if sealed.wrapped == keys.wrapped else None
+    return open_root(sealed, keys)
 
 
 def _remains(copies: Copies, location: Location, keys: Keys) -> Root:
@@ -129,7 +159,27 @@ def _remains(copies: Copies, location: Location, keys: Keys) -> Root:
     raise both_damaged(location.address)
 
 
-def check_owner(root: Root, claimant: Claimant, location: Location) -> None:
+def is_inherited(root: Root, claimant: Claimant) -> bool:
+    """Return whether the cluster that the claimant was restored from has written the newest state.
+
+    Once the claimant has added a generation, that cluster's members are refused like any others.
+    """
+    members = root.generations[0].members if root.generations else []
+    return not {root.owner.node, *members}.isdisjoint(claimant.ancestry.nodes)
+
+
+def probable_ancestors(root: Root, claimant: Claimant) -> list[str]:
+    """Return the members of a cluster that still owns this backup, if the claimant was restored
+    from it by a release that did not record them. It may have been meant as a trial."""
+    if not root.generations or not root.generations[0].members or claimant.ancestry.nodes:
+        return []
+    if {claimant.owner.node, *claimant.members} & {root.owner.node, *root.generations[0].members}:
+        return []
+    known = (each for each in root.generations if each.summary.made_ms in claimant.ancestry.made_ms)
+    return sorted({member for each in known for member in each.members})
+
+
+def check_owner(root: Root, claimant: Claimant, location: Location, force: bool = False) -> None:
     """Raise BackupFailed unless the backup is that of the claimant or of its cluster."""
     owner, me, address = root.owner, claimant.owner, location.address
     members = root.generations[0].members if root.generations else []
@@ -137,8 +187,16 @@ def check_owner(root: Root, claimant: Claimant, location: Location) -> None:
         owner == me
         or owner.node in claimant.members
         or (me.node in members and owner.node != me.node)
+        or (owner.node != me.node and is_inherited(root, claimant))
     ):
         return
+    if probable_ancestors(root, claimant):
+        if force:
+            return
+        raise BackupFailed(
+            f"{address} holds the backup of the cluster that this node was restored from. If this"
+            " node replaces that cluster, pass --force to continue its backup."
+        )
     place = "a new or empty folder" if location.is_folder else "another destination"
     if owner.store == me.store:
         raise BackupFailed(
@@ -181,8 +239,8 @@ def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Loc
             " nothing was written. Use --encrypt with a new or empty folder, or pass --force to"
             " back up without encryption."
         )
-    if found is None:
-        return
+    if found is None or (not found.current and found.root.id == seen.id):
+        return  # The sequence of a lost root is unknown.
     is_own = bool(found.root.generations) and found.root.owner.node == claimant.owner.node
     if found.root.id != seen.id and is_own and not location.is_folder:
         raise BackupFailed(

@@ -96,7 +96,8 @@ class Runner:
     @property
     def is_paused(self) -> bool:
         schedule = self._known.record.find(self.address)
-        return schedule is not None and schedule.paused_ms is not None
+        is_held = self.address in self._known.held
+        return is_held or (schedule is not None and schedule.paused_ms is not None)
 
     @property
     def state(self) -> str:

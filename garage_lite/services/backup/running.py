@@ -12,7 +12,7 @@ from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.node import Node
 from garage_lite.services.backup.cluster_source import ClusterSource
-from garage_lite.services.backup.history import NodeHistory
+from garage_lite.services.backup.history import NodeHistory, ancestry_of
 from garage_lite.services.backup.hold import BlockHold
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import Claimant
@@ -40,8 +40,8 @@ async def node_claimant(host: Host, node: Node) -> Claimant:
     if not history.current.ready:
         raise BackupFailed(NO_LAYOUT)
     members = () if is_single_node(history, node.key) else history.nodes()
-    store = node.metadata.position[0]
-    return await metadata_disk(node).run(claimant_of, host, node.config, node.key, store, members)
+    facts = node.key, node.metadata.position[0], ancestry_of(node.state.get), members
+    return await metadata_disk(node).run(claimant_of, host, node.config, *facts)
 
 
 @contextlib.asynccontextmanager

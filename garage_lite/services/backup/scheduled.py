@@ -6,6 +6,7 @@ Everything here raises GarageLiteError.
 from __future__ import annotations
 
 import contextlib
+import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -16,6 +17,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeVar
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding, InvalidArgument
 from garage_lite.core.health.backups import (
+    FORMER_MEMBERS_STATE,
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
     BackupSchedule,
@@ -44,6 +46,7 @@ from garage_lite.services.backup.repository.backend import (
 )
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
 from garage_lite.services.backup.repository.root import ROOT, Root
+from garage_lite.services.backup.roots import probable_ancestors
 from garage_lite.services.backup.running import metadata_disk, node_claimant
 from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
@@ -167,6 +170,8 @@ class Destination:
             if location.is_folder:
                 mount = claimed.mount
                 await claimed.run(remember_mount, host, self._directory, location.address, mount)
+            if force and (former := probable_ancestors(claimed.root, claimant)):
+                await self._node.state.set(FORMER_MEMBERS_STATE, json.dumps(former).encode())
             if force or claimed.is_new:
                 await self._remember(claimed.seen)
             return claimed.root

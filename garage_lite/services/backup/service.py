@@ -16,16 +16,18 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere, StorageFailed
 from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_DEFAULT,
+    IS_TRIAL,
     BackupRecord,
     BackupSchedule,
     Progress,
     ScheduleOptions,
+    TrialRestore,
 )
 from garage_lite.core.health.conditions import BackupObservation
-from garage_lite.node import Node
+from garage_lite.node import TRIAL_MARKER, Node
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.dispatcher import Dispatcher
 from garage_lite.services.backup.host import Host
@@ -38,6 +40,7 @@ from garage_lite.services.backup.rotation import secret_keys
 from garage_lite.services.backup.runner import Runner
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
+from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.repository.root import Root
@@ -99,6 +102,8 @@ class BackupService(Destinations):
     @property
     def refusal(self) -> str | None:
         """The reason why this node can't be backed up, or None."""
+        if self.node.platform.trial_restore is TrialRestore.REQUESTED:
+            return IS_TRIAL
         return None if self.node.layout.history.current.ready else NO_LAYOUT
 
     def observations(self) -> tuple[BackupObservation, ...]:
@@ -112,6 +117,7 @@ class BackupService(Destinations):
                 _overdue_because(each, now_ms),
             )
             for each in self.record.destinations
+            if each.address not in self.held
         )
 
     # --- uses besides the schedule
@@ -182,6 +188,36 @@ class BackupService(Destinations):
                 )
             await self.secrets.set(address, replace(secrets, is_unconfirmed=False))
 
+    async def change_passphrase(self, address: str, passphrase: str, is_generated: bool) -> None:
+        """A job at the destination stops meanwhile. Raises GarageLiteError."""
+        await import_in_thread("passphrase_change")
+        from garage_lite.services.backup.passphrase_change import change_on_node
+
+        address = self.scheduled(address).address
+        async with (
+            self._changing,
+            _checking(address),
+            self.dispatcher.claiming(Kind.COMMAND) as claim,
+        ):
+            await self.dispatcher.reserve(claim, address)
+            await change_on_node(self, address, passphrase, is_generated)
+
+    async def end_trial(self) -> None:
+        """Make a trial restore the real node from its next start. Raises GarageLiteError."""
+        files, directory = self.host.files, self.node.config.metadata_dir
+
+        def remove() -> bool:
+            if is_there := files.exists(f"{directory}/{TRIAL_MARKER}"):
+                files.remove(f"{directory}/{TRIAL_MARKER}")
+                files.sync_directory(directory)
+            return is_there
+
+        try:
+            if not await asyncio.to_thread(remove) and self.node.platform.trial_restore is None:
+                raise NotAllowedHere("This node is not a trial restore.")
+        except OSError as error:
+            raise StorageFailed(f"{directory} can't be written: {error.strerror}.") from error
+
     # --- changes of the schedule
 
     async def set_schedule(
@@ -219,6 +255,7 @@ class BackupService(Destinations):
                 return plan.applied(record, now_ms).changed(address, **fields)
 
             await self.store(change)
+            self.held.discard(address)
             if run is None and old is not None and old.generations:
                 self.disks.forget(address)
             if old is not None and old.bandwidth != fields["bandwidth"]:
@@ -249,6 +286,13 @@ class BackupService(Destinations):
         is_known = options.passphrase or (old is not None and before.passphrase)
         if is_generated := found is None and is_encrypted and not is_known:
             secrets = secrets.generated(options)
+        if (
+            found is None
+            and is_encrypted
+            and options.refuse_weak
+            and is_weak_passphrase(secrets.passphrase or "")
+        ):
+            raise InvalidArgument(TOO_WEAK)
         retention = retention_fields(old, root, options.retention)
         destination = await self.open(location := self.location_of(wanted, secrets))
         if root is None and is_encrypted:
@@ -299,6 +343,7 @@ class BackupService(Destinations):
     # --- requests
 
     def _unpaused(self, address: str | None) -> list[Runner]:
+        self.release(address)
         chosen = [self.dispatcher.runner(each) for each in self.chosen(address)]
         if all(each.is_paused for each in chosen):
             which = "All backups are" if address is None else f"Backups into {address} are"
@@ -325,6 +370,8 @@ class BackupService(Destinations):
     async def set_paused(self, address: str | None, is_paused: bool) -> None:
         """Pause or resume the jobs of one destination or all. Raises GarageLiteError."""
         chosen, paused_ms = self.chosen(address), self.host.clock.now_ms() if is_paused else None
+        if not is_paused:
+            self.release(address)
 
         def change(record: BackupRecord) -> BackupRecord:
             for each in record.destinations:

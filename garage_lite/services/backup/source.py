@@ -41,7 +41,7 @@ from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import BackupRecord, GoodBackup
+from garage_lite.core.health.backups import IS_TRIAL, BackupRecord, GoodBackup, TrialRestore
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
@@ -52,12 +52,12 @@ from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.node import METALOG, refuse_unfinished_restore
+from garage_lite.node import METALOG, refuse_unfinished_restore, trial_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
-from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved
+from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved, ancestry_of
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.left_out import BucketChanges, choose, listed, own_buckets
-from garage_lite.services.backup.location import Claimant, Seen
+from garage_lite.services.backup.location import Ancestry, Claimant, Seen
 from garage_lite.services.backup.mounts import (
     known_mounts,
     known_roots,
@@ -173,15 +173,23 @@ def is_single_node(history: LayoutHistory, key: NodeKey) -> bool:
 
 
 def claimant_of(
-    host: Host, config: Config, key: NodeKey, store_id: bytes, members: Sequence[NodeId] = ()
+    host: Host,
+    config: Config,
+    key: NodeKey,
+    store_id: bytes,
+    ancestry: Ancestry,
+    members: Sequence[NodeId] = (),
 ) -> Claimant:
-    """This blocks."""
+    """This blocks. Raises BackupFailed for a node that must write no backup."""
+    if (trial := trial_restore(host.files, config)) is TrialRestore.REQUESTED:
+        raise BackupFailed(IS_TRIAL)
     return Claimant(
         Owner(key.node.hex(), store_id.hex()),
         [config.metadata_dir, *(each.path for each in config.data_dir)],
         known_mounts(host, config.metadata_dir),
         tuple(member.hex() for member in members),
         known_roots(host, config.metadata_dir),
+        ancestry=Ancestry() if trial else ancestry,
     )
 
 
@@ -571,5 +579,6 @@ async def stopped_node(
         buckets = await run(_stored_buckets, metadata.rows)
         names = hostname, console_directory
         parts = NodeParts(host, config, key, *names, history, record, buckets=lambda: buckets)
-        claimant = await run(claimant_of, host, config, key, metadata.rows.manifest.store_id)
+        store, ancestry = metadata.rows.manifest.store_id, ancestry_of(state.get)
+        claimant = await run(claimant_of, host, config, key, store, ancestry)
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

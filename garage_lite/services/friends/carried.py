@@ -15,8 +15,15 @@ from pathlib import Path
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, QuotaExceeded
 from garage_lite.core.limits import MIB
 from garage_lite.core.text.coded import coded
+from garage_lite.services.backup.repository.backend import KEY_FILE
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
-from garage_lite.services.backup.repository.root import ROOT, ROOT_BYTES_MAX, ROOT_COPY, parse_root
+from garage_lite.services.backup.repository.root import (
+    KEY_FILE_BYTES_MAX,
+    ROOT,
+    ROOT_BYTES_MAX,
+    ROOT_COPY,
+    parse_root,
+)
 from garage_lite.services.friends.hosting import GuestFiles
 from garage_lite.services.friends.protocol import FILE_BYTES_MAX
 
@@ -62,6 +69,12 @@ def _root_in(folder: Path) -> bytes:
     )
 
 
+def _key_file_in(folder: Path) -> bytes | None:
+    path = folder / KEY_FILE
+    is_usable = _is_plain_file(path) and path.stat().st_size <= KEY_FILE_BYTES_MAX
+    return content if is_usable and parse_root(content := path.read_bytes()) else None
+
+
 def _unreadable(folder: object, error: OSError) -> InvalidArgument:
     return InvalidArgument(
         coded(
@@ -98,7 +111,7 @@ async def prepare(files: GuestFiles, text: str) -> Import:
     except OSError as error:
         raise _unreadable(text, error) from error
     space, used, _ = await files.status()
-    if space is not None and used + missing + 2 * len(root) > space:
+    if space is not None and used + missing + 2 * len(root) + KEY_FILE_BYTES_MAX > space:
         raise _too_large()
     return Import(folder, root, total)
 
@@ -134,6 +147,8 @@ async def run(files: GuestFiles, job: Import) -> None:
         await _check_empty(files)
         for name in (ROOT_COPY, ROOT):
             await files.put(name, len(job.root), _whole(job.root))
+        if key_file := await asyncio.to_thread(_key_file_in, job.folder):
+            await files.put(KEY_FILE, len(key_file), _whole(key_file))
     except QuotaExceeded:
         job.error = _too_large().message
     except OSError as error:

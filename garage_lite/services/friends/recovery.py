@@ -22,14 +22,17 @@ from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.services.backup.repository.backend import Backend, BackupFailed
+from garage_lite.services.backup.repository.backend import KEY_FILE, Backend, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys, WrappedKey
 from garage_lite.services.backup.repository.pack import name_in
 from garage_lite.services.backup.repository.root import (
+    KEY_FILE_BYTES_MAX,
     ROOT,
     ROOT_BYTES_MAX,
     ROOT_COPY,
     Root,
+    encode_key_file,
+    encode_root,
     open_root,
     parse_root,
 )
@@ -38,10 +41,12 @@ from garage_lite.services.friends.codes import RecoveryCode, network_key
 from garage_lite.services.friends.link import FriendLink, Links, dial
 from garage_lite.services.friends.protocol import LATEST_US, VAULT_DAYS, Hello, Version
 from garage_lite.services.friends.record import key_pair
+from garage_lite.system import SystemEntropy
 
 _UNUSABLE, _LOCKED, _OPENED = 1, 2, 3
 _ROOTS_MAX: Final = 200
 """Versions of the root that are tried. A code with a time skips a flood of them."""
+_KEY_FILES_MAX: Final = 8
 
 
 class State(NamedTuple):
@@ -53,6 +58,7 @@ class State(NamedTuple):
     until_us: int = LATEST_US
     is_newest: bool = True
     is_newest_usable: bool = False
+    key_file: bytes | None = None
 
 
 class Recovered(NamedTuple):
@@ -123,35 +129,56 @@ async def root_versions(backend: FriendBackend, before_us: int) -> list[tuple[st
     return sorted(found, key=lambda each: -each[1].time_us)[:_ROOTS_MAX]
 
 
+async def _key_files(backend: FriendBackend) -> list[tuple[int, bytes]]:
+    """Return the newest versions of the key file with their times, newest first."""
+    return [
+        (each.time_us, await backend.read_selected(KEY_FILE, each.id, 0, KEY_FILE_BYTES_MAX) or b"")
+        for each in (await backend.history(KEY_FILE, LATEST_US))[:_KEY_FILES_MAX]
+        if each.size
+    ]
+
+
 async def choose_state(
     backend: FriendBackend, passphrase: str, before_us: int = 0, at_ms: int | None = None
 ) -> State:
     """Return the newest state that the passphrase opens, and that has a generation up to `at_ms`.
 
-    Failing that, return the state with which the restore reports the most helpful error.
+    Failing that, return the state with which the restore reports the most helpful error. A
+    passphrase also opens the states from before it was set, because the master key is the same.
     """
 
     @cache
     def keys_of(wrapped: WrappedKey) -> Keys | None:
         return Keys.unwrap(wrapped, passphrase)
 
-    def opened(data: bytes) -> tuple[int, Root | None]:
+    def opened(data: bytes, time_us: int) -> tuple[int, Root | None, bytes, bytes | None]:
+        """Also return the root and the key file as the passphrase opens them."""
         sealed = parse_root(data)
         if sealed is None or sealed.wrapped is None:
-            return _UNUSABLE, None
-        keys = keys_of(sealed.wrapped)
-        root = None if keys is None else open_root(sealed, keys)
-        return (_LOCKED if root is None else _OPENED), root
+            return _UNUSABLE, None, data, None
+        own = [content for at_us, content in key_files if at_us < until_us][:1]
+        if (keys := keys_of(sealed.wrapped)) and (root := open_root(sealed, keys)):
+            return _OPENED, root, data, next(iter(own), None)
+        for later in (parse_root(content) for at_us, content in key_files if at_us > time_us):
+            keys = keys_of(later.wrapped) if later and later.wrapped else None
+            if keys is not None and (root := open_root(sealed, keys)):
+                data, key_file = (
+                    f(root, keys, SystemEntropy().token) for f in (encode_root, encode_key_file)
+                )
+                return _OPENED, root, data, key_file
+        return _LOCKED, None, data, None
 
-    best_rank, best, is_newest_usable = 0, State(None), False
+    key_files = await _key_files(backend)
+    newest_key_file = next((content for _, content in key_files), None)
+    best_rank, best, is_newest_usable = 0, State(None, key_file=newest_key_file), False
     until_us = before_us or LATEST_US
     for number, (name, version) in enumerate(await root_versions(backend, before_us)):
         data = version.size and await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
         if data:
-            rank, root = await asyncio.to_thread(opened, data)
+            rank, root, shown, key_file = await asyncio.to_thread(opened, data, version.time_us)
             made = [each.summary.made_ms for each in root.generations] if root else []
             is_newest_usable |= number == 0 and bool(made)
-            state = State(data, version.time_us, until_us, number == 0, is_newest_usable)
+            state = State(shown, version.time_us, until_us, number == 0, is_newest_usable, key_file)
             is_early = made and (at_ms is None or min(made) <= at_ms)
             if is_early or (rank == _LOCKED and not passphrase):
                 return state
@@ -173,6 +200,8 @@ class EarlierBackend:
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         if name in (ROOT, ROOT_COPY) and self._state.root is not None:
             return self._state.root[offset : offset + length]
+        if name == KEY_FILE and self._state.key_file is not None:
+            return self._state.key_file[offset : offset + length]
         if name_in(name) is None:
             return None
         return await self._backend.read_selected(name, self._state.until_us, offset, length)

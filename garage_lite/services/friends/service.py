@@ -14,6 +14,7 @@ from typing import Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import AccessDenied, GarageLiteError, InvalidArgument, NodeError
+from garage_lite.core.health.backups import IS_TRIAL
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
@@ -101,7 +102,12 @@ class Friends:
         self.by_name: dict[str, Friendship] = {}
         for friend in self._records.values():
             self._start(friend)
-        mesh.serve_other_networks(self)
+        if node.platform.trial_restore is None:
+            mesh.serve_other_networks(self)
+
+    def _refuse_in_trial(self) -> None:
+        if self._node.platform.trial_restore is not None:
+            raise InvalidArgument(IS_TRIAL)
 
     async def stop(self) -> None:
         running, self.by_name = self.by_name, {}
@@ -116,7 +122,10 @@ class Friends:
         if friend.last_restore != self._node.state.get(RESTORED_STATE):
             friend = replace(friend, expires_ms=0)
         made = self.by_name[friend.name] = Friendship(friend, self._node, self._hello, self._learn)
-        made.tasks.spawn(made.links.run())
+        if self._node.platform.trial_restore is None:
+            made.tasks.spawn(made.links.run())
+        else:
+            made.links.error = Unreachable(IS_TRIAL)
 
     async def _save(self, name: str, friend: Friend | None) -> None:
         """Replace or remove a record. The caller holds `_editing`."""
@@ -199,6 +208,7 @@ class Friends:
     async def connect(self, name: str) -> AsyncIterator[FriendBackend]:
         """The `connect` of a friend's `Location`. Raises BackupFailed."""
         try:
+            self._refuse_in_trial()
             friendship = self.named(name)
         except InvalidArgument as error:
             raise BackupFailed(error.message) from error
@@ -245,6 +255,7 @@ class Friends:
     async def invite(self, name: str, space: int, seconds: int, hostname: str) -> Invitation:
         """Make a code for a new friend, or replace one that was not used. Raises
         GarageLiteError."""
+        self._refuse_in_trial()
         platform, addresses = self._node.platform, self._mesh.published_addresses()
         if not addresses:
             raise InvalidArgument(
@@ -265,6 +276,7 @@ class Friends:
     async def add(self, code: Invitation | RecoveryCode, name: str, space: int) -> Friendship:
         """Accept an invitation, or take a friendship over from a box that is gone. Raises
         GarageLiteError."""
+        self._refuse_in_trial()
         if isinstance(code, RecoveryCode):
             seed = code.seed
         else:  # It is the same for each attempt, because the link can break at any point.
@@ -273,6 +285,9 @@ class Friends:
         addresses = tuple(map(str, code.addresses))
         friend = Friend(name, code.secret, seed, code.host, first_addresses=addresses)
         async with self._commands:
+            known = self.by_name.get(name)
+            if isinstance(code, RecoveryCode) and known and known.friend.seed == seed and not space:
+                return known  # A restore has brought the friendship back already.
             self._check_unused(code)
             self._check_new(name, space)
             if isinstance(code, Invitation) and not (space or code.space):

@@ -32,12 +32,14 @@ class Reader:
         for name in ("garage-lite-backup", "garage-lite-backup.copy"):
             with contextlib.suppress(*DAMAGE):
                 roots.append(self._read_root(files[name], passphrase))
-        self.blobs = {}
+        if not roots:
+            self._read_root(files["garage-lite-backup.key"], passphrase)
+        self.blobs, self.metadata = {}, []
         for path, data in files.items():
             if path.startswith("packs/"):
                 with contextlib.suppress(*DAMAGE):
                     self._read_pack(bytes.fromhex(path.rpartition("/")[2]), data)
-        root = max(roots, key=lambda each: each["sequence"])
+        root = max(roots or self._roots_in_manifests(), key=lambda each: each["sequence"])
         pieces = root["generations"][generation]["manifest"]
         _, tables = msgpack.unpackb(b"".join(self.blobs[bytes.fromhex(each)] for each in pieces))
         self.tables = dict(tables)
@@ -58,6 +60,14 @@ class Reader:
         )
         return json.loads(SecretBox(root_key).decrypt(base64.b64decode(lines[3])))
 
+    def _roots_in_manifests(self):
+        for digest in self.metadata:
+            match msgpack.unpackb(self.blobs[digest]):
+                case [{"root": text}, _]:
+                    root = json.loads(text)
+                    root["generations"][0]["manifest"] = [digest.hex()]
+                    yield root
+
     def _read_pack(self, name, data):
         """This gives up at the first damage. Another pack may have the remaining blobs."""
         if self.pack_key:
@@ -74,6 +84,7 @@ class Reader:
             content = zstandard.decompress(stored) if compressed else stored
             _check(blake3(content).digest() == digest)
             self.blobs[digest] = content
+            self.metadata += [digest] * (contents[0] == 1)
             offset += length
 
     def rows(self, table, prefix):

@@ -10,6 +10,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from tests.core.store.world import Bytes
 from tests.services.backup.independent_reader import Reader
 from tests.services.backup.round_trip import simulated
@@ -62,6 +63,9 @@ async def test_a_reader_that_follows_the_manual_restores_every_kind_of_object(lo
         reader = Reader(files_of(host), location.passphrase, generation)
         assert {key: reader.read(b"photos", key.encode()) for key in expected} == expected
         assert any(changes for _, _, changes in reader.tables[16]) == (expected is second)
+        if location.encrypt:
+            rootless = {n: d for n, d in files_of(host).items() if n not in (ROOT, ROOT_COPY)}
+            assert Reader(rootless, location.passphrase, generation).tables == reader.tables
 
 
 def spellings(secret):

@@ -1,6 +1,7 @@
 """Cuts the power after every write of a run, of pruning, of a conversion and of a restore."""
 
 import asyncio
+import contextlib
 import json
 import os
 import zlib
@@ -10,14 +11,15 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.errors import DataDirError
+from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.services.backup.generations import set_retention, settings_of
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune
-from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, WrongPassphrase
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
-from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line, parse_root
 from tests.services.backup.packs import fewest_metadata_copies
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
@@ -91,7 +93,7 @@ def check_every_cut(prepared, location, before, after):
             data = "SELECT count(*) FROM blobs JOIN packs ON id = pack WHERE kind = 0"
             assert await repository.blobs.scratch.query(data) == [(3,)], kind
         names = {path.split("/")[3] for path in host.contents(FOLDER)}
-        assert names == {ROOT, ROOT_COPY, "packs", "indexes"}, kind
+        assert names == {ROOT, ROOT_COPY, "packs", "indexes", *[KEY_FILE] * location.encrypt}, kind
 
     # Many cuts differ only on the node or in an unfinished file. By default, one of them is taken.
     cuts = {}
@@ -156,6 +158,49 @@ def test_a_cut_change_of_the_retention_leaves_the_old_or_the_new_generations(mon
         return host
 
     check_every_cut(run(prepare()), PLAIN, [OLD, OLDEST], [OLD])
+
+
+def test_a_cut_change_of_the_passphrase_leaves_a_backup_that_the_node_and_the_owner_open():
+    changed = Location(FOLDER, "another one", encrypt=True)
+
+    async def prepare():
+        host = await with_history(ENCRYPTED, OLD)
+        async with host.running() as node:
+            options = ScheduleOptions(passphrase=ENCRYPTED.passphrase)
+            await node.service.set_schedule(FOLDER, 3600, False, options)
+        host = with_new_journal(host)
+        async with host.running() as node:
+            await node.service.change_passphrase(FOLDER, changed.passphrase, False)
+        return host
+
+    async def opening(host):
+        found = []
+        for location in (ENCRYPTED, changed):
+            with contextlib.suppress(WrongPassphrase):
+                assert len((await host.root(location)).generations) == 1
+                found.append(location)
+        return found
+
+    async def check(host, is_last, kind):
+        found = await opening(host)
+        assert found == [changed] if is_last else found, kind
+        assert await restored_generations(host, found[0]) == [OLD], kind
+        async with host.running() as node:
+            location = await node.service.location(FOLDER)
+            assert (await node.back_up(path=location)).generation.is_complete, kind
+        for name in (ROOT, ROOT_COPY, KEY_FILE):
+            wrapped = parse_root(host.read(f"{FOLDER}/{name}")).wrapped
+            assert keys.Keys.unwrap(wrapped, location.passphrase), kind
+        assert (await host.verify(location)).damage.count == 0, kind
+        return found
+
+    cuts = {}
+    for cut in distinct_crashes(run(prepare()).files, 1):
+        files = {**cut[0].contents("/usb"), "": cut[0].read(f"/node/meta/{SECRETS_NAME}")}
+        state = frozenset((path, path.endswith(".new") or data) for path, data in files.items())
+        cuts.setdefault((state, cut[1]), cut)
+    outcomes = [run(check(*cut)) for cut in cuts.values()]
+    assert all(each in outcomes for each in ([ENCRYPTED], [ENCRYPTED, changed], [changed]))
 
 
 async def with_folder_of_a_release():

@@ -9,6 +9,7 @@ import tomllib
 import pytest
 
 from garage_lite.core.errors import ObjectLocked
+from garage_lite.core.health.backups import FORMER_MEMBERS_STATE
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
@@ -17,6 +18,7 @@ from garage_lite.core.net.rpc.identity import load_node_key
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination, for_new_cluster, plan_restore
+from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.running import node_source
 from tests.cluster.processes import process_cluster
@@ -30,16 +32,16 @@ from tests.services.backup.varied_data import (
     read,
     write_varied,
 )
-from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, ignore
+from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, content, ignore
 from tests.sim.harness.cluster import CAPACITY, Cluster
 from tests.sim.harness.loop import SimClock
 
 DAY_US = 86_400_000_000
 
 
-async def back_up(member):
+async def back_up(member, location=LOCATION):
     """Return an empty machine with the backup that a member has made."""
-    host = SimHost(member.files)
+    host = SimHost(member.files, seed=member.clock.now_ms())
     host.clock = member.clock
     host.files.make_directory("/usb")
 
@@ -48,7 +50,7 @@ async def back_up(member):
 
     async def work(node):
         async with node_source(host, node, "attic", "/node/meta", note) as source:
-            return await create(host, source, LOCATION, ignore)
+            return await create(host, source, location, ignore)
 
     assert (await member.run(work)).generation.problems == []
     return host.new_machine()
@@ -85,8 +87,8 @@ async def test_a_cluster_comes_back_on_one_node_that_can_grow_again():
             "cluster"
         }
         await check_varied(node, written)
-        with pytest.raises(BackupFailed, match="another"):
-            await running.back_up()
+        created = await running.back_up()
+        assert created.generation.is_complete and created.copied_blocks == 0
 
     new = Cluster(asyncio.get_running_loop(), 8, nodes=0, spare=8)
     first, *added = new.nodes[5:]
@@ -122,6 +124,62 @@ async def test_a_write_wins_over_versions_from_a_clock_that_was_ahead():
     async with host.running() as running:
         await put(running.node, "files", "k", b"new")
         assert await read(running.node, "files", "k") == b"new"
+
+
+async def restored_from(disk, **options):
+    host = disk.new_machine()
+    host.write(CONFIG_FILE, CONFIG.encode())
+    await host.restore(**options)
+    return host
+
+
+@pytest.mark.tier("slow")
+@simulated
+async def test_only_the_node_that_replaces_a_cluster_takes_over_its_backups():
+    old = Cluster(asyncio.get_running_loop(), 7)
+    await old.start()
+    member, second = old.nodes[0], Location("/usb/second")
+    await member.run(lambda node: node.buckets.create(global_alias="photos"))
+    await member.run(lambda node: put(node, "photos", "k", content(1, 300)))
+    for location in (second, LOCATION, LOCATION):
+        disk = await back_up(member, location)
+        await asyncio.sleep(1)
+    newest, older = (await disk.root()).generations
+
+    for host, cause in (
+        (await restored_from(disk, is_trial=True), "trial restore"),
+        (disk.new_machine(), "another node"),
+    ):
+        async with host.running() as running:
+            with pytest.raises(BackupFailed, match=cause):
+                await running.back_up(force=True)
+        assert host.contents("/usb") == disk.contents("/usb")
+
+    async with (await restored_from(disk, at_ms=older.summary.made_ms)).running() as running:
+        for _ in range(5):
+            created = await running.back_up()
+        assert running.node.losses.open and not created.generation.is_complete
+        assert {newest.manifest[0], older.manifest[0]} <= {
+            each.manifest[0] for each in created.root.generations
+        }
+
+    for is_by_older_release in (True, False):
+        host = await restored_from(disk)
+        async with host.running() as running:
+            if is_by_older_release:
+                await running.node.state.set(FORMER_MEMBERS_STATE, None)
+                with pytest.raises(BackupFailed, match="pass --force"):
+                    await running.back_up()
+                await running.service.set_schedule(LOCATION.address, 3600, True)
+            for location in (LOCATION, second):
+                created = await running.back_up(path=location)
+                assert created.generation.is_complete and created.copied_blocks == 0
+
+    for path, data in host.contents("/usb").items():
+        SimHost(member.files).write(path, data)
+    with pytest.raises(BackupFailed, match="another node"):
+        await back_up(member)
+    await stop(old)
 
 
 class FastClock(SimClock):

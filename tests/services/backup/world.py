@@ -7,6 +7,7 @@ import shutil
 import tempfile
 import tomllib
 import weakref
+from dataclasses import replace
 from pathlib import Path
 
 from garage_lite.config import from_table
@@ -14,7 +15,7 @@ from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.node import Platform, running_node
+from garage_lite.node import Platform, running_node, trial_restore
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination
 from garage_lite.services.backup.host import Host
@@ -158,8 +159,8 @@ class SimHost(Host):
     async def verify(self, path=FOLDER, **options):
         return await verify(self, located(path), ignore, **options)
 
-    async def restore(self, into=None, path=FOLDER, **options):
-        destination = Destination(CONFIG_FILE, into)
+    async def restore(self, into=None, path=FOLDER, is_trial=False, **options):
+        destination = Destination(CONFIG_FILE, into, is_trial=is_trial)
         return await restore(
             self, located(path), destination, ignore, log_file_bytes=LOG_FILE_BYTES, **options
         )
@@ -176,6 +177,7 @@ class SimHost(Host):
         config = self.config()
         key = load_or_create_node_key(self.files, config.metadata_dir, self.entropy)
         platform = Platform(self.files, self.clock, self.entropy)
+        platform = replace(platform, trial_restore=trial_restore(self.files, config))
         async with running_node(config, key, platform, LOG_FILE_BYTES) as node:
             await node.layout.use_single_node(1 << 30)
             yield Running(self, node)

@@ -9,9 +9,17 @@ import pytest
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.history import RESTORED_STATE
-from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
-from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+from garage_lite.services.backup.repository.retention import Retention
+from garage_lite.services.backup.repository.root import (
+    ROOT,
+    ROOT_COPY,
+    Owner,
+    Root,
+    encode_key_file,
+    parse_root,
+)
 from garage_lite.services.friends import carried, link, record, recovery
 from garage_lite.services.friends.protocol import LATEST_US
 from tests.services.friends.boxes import (
@@ -159,6 +167,23 @@ async def test_a_thief_who_keeps_connecting_does_not_end_a_restore():
     assert not owner.closed.done() and len(links.links) == link.LINKS_MAX
 
 
+@pytest.mark.tier("medium")
+async def test_a_new_passphrase_opens_earlier_states_and_an_old_one_no_later_ones(pair):
+    _, guest = pair
+    backend, old = guest.backend(), new_keys()
+    new = old.wrapped_with("new", ENTROPY.token)
+    for keys, made_ms in ((old, 1000), (new, 2000)):
+        stub = Root("id", 0, Owner("a", "b"), Retention())
+        await backend.write(KEY_FILE, [encode_key_file(stub, keys, ENTROPY.token)])
+        await write_root(backend, root_file(keys, made_ms))
+    first_us = (await backend.history(ROOT, LATEST_US))[-1].time_us
+    earlier = await recovery.choose_state(backend, "new", first_us + 1)
+    assert earlier.time_us == first_us
+    assert parse_root(earlier.root).wrapped == parse_root(earlier.key_file).wrapped == new.wrapped
+    by_old = await recovery.choose_state(backend, PASSPHRASE)
+    assert by_old.time_us == first_us and not by_old.is_newest_usable
+
+
 def folder_with(path, files):
     for name, content in files.items():
         (path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -168,7 +193,9 @@ def folder_with(path, files):
 
 async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pair, tmp_path):
     host, guest = pair
-    files = {ROOT: root_file(new_keys(), 1000), **PACKS}
+    keys = new_keys()
+    key_file = encode_key_file(Root("id", 0, Owner("a", "b"), Retention()), keys, ENTROPY.token)
+    files = {ROOT: root_file(keys, 1000), KEY_FILE: key_file, **PACKS}
     disk = tmp_path / "disk"
     folder = folder_with(disk, {**files, "packs/01/notes.txt": b"other"})
     folder_with(tmp_path / "private", {pack_name(4): b"the host's", "secret": b"the host's"})

@@ -6,23 +6,24 @@ ADMIN_OPERATIONS = """
     AllowBucketKeyPrefix ApplyClusterLayout BrowseBackup CancelBackupRestore CancelBucketPurge
     CancelBucketRestore CancelImport CheckDomain CheckForUpdate CheckReachability
     CleanupIncompleteUploads ClusterLayoutSkipDeadNodes CompactMetadata ConfirmBackupPassphrase
-    ConnectClusterNodes CreateAccount CreateAdminToken CreateMetadataSnapshot CreateMirror
-    CreateRecoveryKit CreateVault DeleteAccount DeleteAdminToken DeleteBucketPolicy DeleteDynamicDns
-    DeleteHttpsSettings DeleteMirror DeleteNotificationTarget DenyBucketAccount DenyBucketKey
-    GetAccountInfo GetAdminTokenInfo GetAlertSettings GetBackupStatus GetBlockInfo GetBucketPolicy
-    GetClusterHealth GetClusterLayout GetClusterLayoutHistory GetClusterStatistics GetClusterStatus
-    GetCurrentAdminTokenInfo GetDynamicDns GetFriendRecoveryCode GetHttpsStatus GetImport
-    GetNewBucketEncryption GetNodeHealth GetNodeInfo GetNodeStatistics GetNotificationQueues
-    GetPublicAddresses GetUpdateStatus GetWorkerInfo GetWorkerVariable GiveUpClusterKey
-    ImportClusterKeys ImportFriendBackup ExportFriendBackup ImportKey InspectObject InstallUpdate
-    InviteClusterNode InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens
-    ListBackupGenerations ListBackupRestores ListBlockErrors ListBucketPurges ListBucketRestores
-    ListClusterEvents ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends
-    ListImportSourceBuckets AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk
-    ListImports ListKeys ListLosses ListMirrors ListNotificationRules ListNotificationTargets
-    ListRecoveryKits ListWorkers MarkClusterKeysSaved PreviewBucketPurge PreviewClusterLayoutChanges
-    PreviewLostNodeRemoval PurgeBlocks PurgeBucketWrites RemoveBucketKeyPreset RemoveClusterNode
-    RemoveFriend RemoveLostNodes RemoveNotificationRule RenewCertificates ResetAccount RestoreBucket
+    EndTrialRestore ChangeBackupPassphrase ConnectClusterNodes CreateAccount CreateAdminToken
+    CreateMetadataSnapshot CreateMirror CreateRecoveryKit CreateVault DeleteAccount DeleteAdminToken
+    DeleteBucketPolicy DeleteDynamicDns DeleteHttpsSettings DeleteMirror DeleteNotificationTarget
+    DenyBucketAccount DenyBucketKey GetAccountInfo GetAdminTokenInfo GetAlertSettings
+    GetBackupStatus GetBlockInfo GetBucketPolicy GetClusterHealth GetClusterLayout
+    GetClusterLayoutHistory GetClusterStatistics GetClusterStatus GetCurrentAdminTokenInfo
+    GetDynamicDns GetFriendRecoveryCode GetHttpsStatus GetImport GetNewBucketEncryption
+    GetNodeHealth GetNodeInfo GetNodeStatistics GetNotificationQueues GetPublicAddresses
+    GetUpdateStatus GetWorkerInfo GetWorkerVariable GiveUpClusterKey ImportClusterKeys
+    ImportFriendBackup ExportFriendBackup ImportKey InspectObject InstallUpdate InviteClusterNode
+    InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens ListBackupGenerations
+    ListBackupRestores ListBlockErrors ListBucketPurges ListBucketRestores ListClusterEvents
+    ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends ListImportSourceBuckets
+    AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk ListImports ListKeys ListLosses
+    ListMirrors ListNotificationRules ListNotificationTargets ListRecoveryKits ListWorkers
+    MarkClusterKeysSaved PreviewBucketPurge PreviewClusterLayoutChanges PreviewLostNodeRemoval
+    PurgeBlocks PurgeBucketWrites RemoveBucketKeyPreset RemoveClusterNode RemoveFriend
+    RemoveLostNodes RemoveNotificationRule RenewCertificates ResetAccount RestoreBucket
     RestoreFromBackup RetryBlockResync RevertClusterLayout RevokeClusterInvitation RotateClusterKey
     SendTestAlert SendTestHeartbeat SetAccountAdministrator SetBackupSchedule SetBucketEncryption
     SetBucketMaxRetention SetBucketObjectAcls SetBucketObjectLock SetBucketPolicy SetBucketPublic
@@ -44,9 +45,10 @@ ADMIN_ROUTES = """
     GET:/setup/cluster GET:/setup/connect GET:/setup/done GET:/setup/place GET:/setup/restore
     GET:/setup/restoring GET:/setup/storage POST:/api/alerts/settings POST:/api/alerts/test
     POST:/api/backup/carried POST:/api/backup/carried-home POST:/api/backup/off
-    POST:/api/backup/schedule POST:/api/backup/sheet POST:/api/box/addresses POST:/api/box/clock
-    POST:/api/box/name POST:/api/box/power POST:/api/box/wifi POST:/api/objects/{bucket}/share
-    POST:/api/pairing/adopt POST:/api/pairing/look POST:/api/pairing/read POST:/api/reachability
+    POST:/api/backup/passphrase POST:/api/backup/schedule POST:/api/backup/sheet
+    POST:/api/box/addresses POST:/api/box/clock POST:/api/box/name POST:/api/box/power
+    POST:/api/box/wifi POST:/api/objects/{bucket}/share POST:/api/pairing/adopt
+    POST:/api/pairing/look POST:/api/pairing/read POST:/api/reachability
     POST:/api/reachability/router POST:/api/recovery-kit POST:/api/update POST:/disks
     POST:/maintenance/cancel POST:/maintenance/move POST:/maintenance/repair POST:/setup/again
     POST:/setup/backup POST:/setup/backup/cancel POST:/setup/backup/generation

@@ -38,7 +38,7 @@ ROUND_SECONDS: Final = 60.0
 COALESCE_SECONDS: Final = 0.1
 """Delay that lets changes which arrive together be sent together."""
 CALL_SECONDS: Final = 10.0
-_PEERS: Final = "peers"
+PEERS_STATE: Final = "peers"
 _SAVED: Final = "peers_saved"
 """Time at which the peer list was saved, in ms since the Unix epoch. The ages in the list are
 relative to it."""
@@ -82,7 +82,7 @@ class Gossip:
     def load(self, state_store: StateStore) -> None:
         """Load the peer list that was saved before the restart."""
         self._state_store = state_store
-        row = state_store.get(_PEERS)
+        row = state_store.get(PEERS_STATE)
         if row is None:
             return
         try:
@@ -109,7 +109,7 @@ class Gossip:
                 self._book.gossip(self._clock.monotonic_ms()), use_bin_type=True
             )
             saved_ms = self._clock.now_ms()
-            await self._state_store.set(_PEERS, packed)
+            await self._state_store.set(PEERS_STATE, packed)
             await self._state_store.set(_SAVED, saved_ms.to_bytes(8, "big"))
 
     def mark_changed(self, nodes: Collection[NodeId]) -> None:

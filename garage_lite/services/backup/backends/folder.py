@@ -30,6 +30,7 @@ from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
 from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
     BackupDamaged,
     BackupFailed,
     DestinationFull,
@@ -41,7 +42,9 @@ from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
 """A file that a verification leaves, so that the next run repairs the backup."""
-_OWN_NAMES: Final = (ROOT, ROOT_COPY, DAMAGE_FOUND, PACKS, INDEXES, "metadata", "blocks")
+_SIGNS: Final = (ROOT, ROOT_COPY, KEY_FILE)
+"""A folder that has one of these files holds a backup."""
+_OWN_NAMES: Final = (*_SIGNS, DAMAGE_FOUND, PACKS, INDEXES, "metadata", "blocks")
 _SUBDIRECTORY: Final = re.compile(r"[0-9a-f]{2}/")
 _HOLDS_MOUNTS: Final = re.compile(r"/(mnt|srv|Volumes|run|(run/)?media(/[^/]+)?)?")
 """A missing directory directly below one of these is probably a disk that is not mounted."""
@@ -106,7 +109,7 @@ class FolderBackend:
         return f"{self.address}/{name}".rstrip("/")
 
     def _check_present(self) -> None:
-        if self._has_root and not any(self._files.exists(self._path(n)) for n in (ROOT, ROOT_COPY)):
+        if self._has_root and not any(self._files.exists(self._path(n)) for n in _SIGNS):
             raise DestinationUnreachable(
                 f"The backup in {self.address} is gone. Was its disk unplugged?"
             )
@@ -132,6 +135,7 @@ class FolderBackend:
             data, failure = b"", error.strerror or str(error)
         if name in (ROOT, ROOT_COPY):
             self._root_failures[name] = failure
+        if name in _SIGNS:
             self._has_root = True
         return data
 
@@ -328,7 +332,9 @@ class FolderBackend:
         def prepare() -> None:
             if self._files.exists(self._path(PACKS)):
                 raise roots_lost(self.address)
-            names = [name for name in self._names("") if name != ROOT_COPY + NEW_SUFFIX]
+            names = [
+                name for name in self._names("") if name not in (ROOT_COPY + NEW_SUFFIX, KEY_FILE)
+            ]
             if foreign := [name for name in names if not is_system_entry(name)]:
                 raise BackupFailed(
                     f"{self.address} is not a Garage Lite backup and is not empty (it holds"
@@ -344,7 +350,7 @@ class FolderBackend:
         """Root may be updating the folder of the node's schedule, which must stay the node's."""
 
         def keep() -> None:
-            if self._files.exists(self._path(ROOT)):
+            if any(self._files.exists(self._path(name)) for name in (ROOT, KEY_FILE)):
                 self._locks.enter_context(self._host.keeping_owner(self.address, _OWN_NAMES))
 
         await self._call(keep)

@@ -21,7 +21,12 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.backends.pacing import Forwarding
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.repository.backend import Backend, BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
+    Backend,
+    BackupFailed,
+    DestinationFull,
+)
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 
 log = logging.getLogger(__name__)
@@ -94,7 +99,7 @@ class _Leased(Forwarding):
             log.info("the lock of %s was not removed, and will expire", self.address)
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
-        if name in (ROOT, ROOT_COPY):
+        if name in (ROOT, ROOT_COPY, KEY_FILE):
             await self._check()
         await self.inner.write(name, buffers)
 

@@ -14,6 +14,7 @@ from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.location import Claimant, Location, NoBackup, split_s3_address
 from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
     BackupFailed,
     DestinationFull,
     DestinationUnreachable,
@@ -144,7 +145,7 @@ class S3Backend:
         """Raise BackupFailed if the prefix begins with objects that are not those of a backup."""
         async with contextlib.aclosing(self.files("")) as pages:
             for name, _ in await anext(pages, None) or ():
-                if name not in ("", LOCK, DAMAGE_FOUND) and name_in(name) is None:
+                if name not in ("", LOCK, DAMAGE_FOUND, KEY_FILE) and name_in(name) is None:
                     raise BackupFailed(
                         f"{self.address} is not a Garage Lite backup and is not empty (it holds"
                         f" {errors.quoted(name)}). Choose a new or empty prefix."

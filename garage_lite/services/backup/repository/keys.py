@@ -1,8 +1,9 @@
 """The keys of a backup, and the encryption of its files. No I/O.
 
-A random master key is stored in the root file, encrypted with a key that Argon2id derives from the
-passphrase. Three keys are derived from the master key: one for names, and one each for NaCl's
-secretbox of packs and of other files. Content that a client chose can thus never pass for a root.
+A random master key is stored in the root and in the key file, encrypted with a key that Argon2id
+derives from the passphrase. Three keys are derived from the master key: one for names, and one each
+for NaCl's secretbox of packs and of other files. Content that a client chose can thus never pass
+for a root.
 
 A pack is encrypted in segments of 64 KiB, so that a range can be read without the rest. The nonce
 of a segment is the first 16 bytes of the pack's name and the segment's number (8 bytes, little
@@ -30,6 +31,7 @@ SEALED_SEGMENT_BYTES: Final = SEGMENT_BYTES + TAG_BYTES
 KDF_PASSES: Final = 6
 KDF_PASSES_MAX: Final = 32
 KDF_KIB: Final = SLOW_HASH_BYTES // KIB
+"""RFC 9106 asks for more, but a node has no more to spare, and older releases refuse more."""
 Random = Callable[[int], bytes]
 
 
@@ -53,7 +55,7 @@ class Keys:
     """Names and encrypts the files of a backup. Without a master key, nothing is encrypted."""
 
     def __init__(self, master: bytes | None = None, wrapped: WrappedKey | None = None) -> None:
-        self.wrapped = wrapped
+        self.wrapped, self._master = wrapped, master
         self.is_encrypting = master is not None
         self._name_key = self._box_key = self._message_key = bytes(32)
         if master is not None:
@@ -64,10 +66,15 @@ class Keys:
     @classmethod
     def new(cls, passphrase: str, random: Random) -> Keys:
         """Make the keys of a new encrypted backup. This takes a fraction of a second."""
-        master, salt = random(32), random(16)
+        return cls(random(32)).wrapped_with(passphrase, random)
+
+    def wrapped_with(self, passphrase: str, random: Random) -> Keys:
+        """Return the same keys under another passphrase. This takes a fraction of a second."""
+        assert self._master is not None, "the backup is not encrypted"
+        salt = random(16)
         box = _passphrase_box(passphrase, KDF_PASSES, KDF_KIB, salt)
-        sealed = bytes(box.encrypt(master, random(NONCE_BYTES)))
-        return cls(master, WrappedKey(KDF_PASSES, KDF_KIB, salt, sealed))
+        sealed = bytes(box.encrypt(self._master, random(NONCE_BYTES)))
+        return Keys(self._master, WrappedKey(KDF_PASSES, KDF_KIB, salt, sealed))
 
     @classmethod
     def unwrap(cls, wrapped: WrappedKey, passphrase: str) -> Keys | None:

@@ -9,6 +9,9 @@
 The first two lines have this form in every version of the format. The checksum tells a damaged
 file from a wrong passphrase. There are two copies of the file, in case one is damaged.
 
+The key file of an encrypted backup has the same form, without generations and without padding. Runs
+leave it alone, so a fault during a run can't destroy every copy of the master key.
+
 A run makes its packs durable, then replaces the root, and only then removes what the root no longer
 needs. A crash at any point therefore leaves every generation of the old or the new root whole.
 """
@@ -40,11 +43,13 @@ from garage_lite.services.backup.repository.retention import Candidate, Retentio
 FORMAT: Final = 2
 CHECKPOINT: Final = "checkpoint"
 ROOT_BYTES_MAX: Final = 8 * MIB
+KEY_FILE_BYTES_MAX: Final = KIB
 _PADDING_BYTES: Final = 16 * KIB
 _LAST_MS: Final = 253_402_214_400_000
 """The last day of the year 9999, which is the last that can be shown."""
 _HASH: Final = re.compile("[0-9a-f]{64}")
 _VERSION: Final = re.compile(rb"garage-lite backup\nformat (\d{1,9})\n")
+_CHECKSUM: Final = re.compile(rb"^checksum [0-9a-f]{64}\n", re.MULTILINE)
 _HEADER: Final = re.compile(
     rb"garage-lite backup\nformat 2\nencryption "
     rb"(?:none|argon2id (\d{1,9}) (\d{1,9}) ([0-9a-f]{32}) ([0-9a-f]{144}))\n"
@@ -119,6 +124,8 @@ class Root:
     """Newest first."""
     metadata_copies: int = 1
     """In how many packs the metadata was stored. An older release drops this field."""
+    has_key_file: bool = False
+    """Whether the key file was written, so that it is lost if it is missing."""
 
     def retained(self) -> Root:
         """Return the root without the generations that its policy does not keep."""
@@ -144,14 +151,26 @@ def checksum_line(header: bytes, body: bytes) -> bytes:
     return f"checksum {blake3(header + body).hexdigest()}\n".encode()
 
 
-def encode_root(root: Root, keys: Keys, random: Random) -> bytes:
+def has_right_checksum(data: bytes) -> bool:
+    """This works for a root of any format that has such a line."""
+    match = _CHECKSUM.search(data)
+    return match is not None and match[0] == checksum_line(
+        data[: match.start()], data[match.end() :]
+    )
+
+
+def encode_key_file(root: Root, keys: Keys, random: Random) -> bytes:
+    return encode_root(Root(root.id, 0, root.owner, root.retention), keys, random, padding=1)
+
+
+def encode_root(root: Root, keys: Keys, random: Random, padding: int = _PADDING_BYTES) -> bytes:
     """Raises BackupFailed rather than return a file that could not be read again."""
     body, encryption = json.dumps(asdict(root)).encode(), "none"
-    assert _decode(body) is not None, "the root is not valid"
+    assert decode_body(body) is not None, "the root is not valid"
     if keys.wrapped is not None:
         passes, memory_kib, salt, box = keys.wrapped
         encryption = f"argon2id {passes} {memory_kib} {salt.hex()} {box.hex()}"
-        padded = body + b" " * (-len(body) % _PADDING_BYTES)
+        padded = body + b" " * (-len(body) % padding)
         body = base64.b64encode(keys.seal_message(padded, random))
     header = f"garage-lite backup\nformat {FORMAT}\nencryption {encryption}\n".encode()
     data = header + checksum_line(header, body + b"\n") + body + b"\n"
@@ -180,15 +199,16 @@ def parse_root(data: bytes) -> SealedRoot | None:
 def open_root(sealed: SealedRoot, keys: Keys) -> Root | None:
     """Return None if the root was altered."""
     if sealed.wrapped is None:
-        return None if keys.is_encrypting else _decode(sealed.body)
+        return None if keys.is_encrypting else decode_body(sealed.body)
     try:
         box = base64.b64decode(sealed.body)
     except binascii.Error:
         return None
-    return _decode(keys.open_message(box) or b"") if keys.is_encrypting else None
+    return decode_body(keys.open_message(box) or b"") if keys.is_encrypting else None
 
 
-def _decode(body: bytes) -> Root | None:
+def decode_body(body: bytes) -> Root | None:
+    """Return None unless it is the JSON of a valid root."""
     try:
         found = json.loads(body)
         generations = tuple(
@@ -197,7 +217,8 @@ def _decode(body: bytes) -> Root | None:
         )
         owner, retention = Owner(*found["owner"]), Retention(*found["retention"])
         copies = 2 if found.get("metadata_copies") == 2 else 1
-        root = Root(found["id"], found["sequence"], owner, retention, generations, copies)
+        additions = copies, found.get("has_key_file") is True
+        root = Root(found["id"], found["sequence"], owner, retention, generations, *additions)
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
     is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid

@@ -76,6 +76,7 @@ class NodeFacts:
     """The TCP port of the website endpoint, or None if it has none."""
     site_secure: bool = False
     file_system_warnings: tuple[FileSystemWarning, ...] = ()
+    is_trial_restore: bool = False
 
 
 class ServiceKey(Generic[T]):

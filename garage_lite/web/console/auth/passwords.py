@@ -10,8 +10,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from garage_lite.core.text.coded import coded
+
 LENGTH_MIN: Final = 10
 LENGTH_MAX: Final = 256
+PASSPHRASE_LENGTH_MIN: Final = 16
+TOO_WEAK: Final = coded(
+    "backup.weak_passphrase",
+    "This passphrase is easy to guess, and whoever has the backup can try for years. Use a"
+    " generated one, or at least five unrelated words.",
+)
 _DIFFERENT_MIN: Final = 5
 _KEY_SEQUENCES: Final = (
     "01234567890123456789",
@@ -48,13 +56,33 @@ def password_problem(password: str, names: Iterable[str] = ()) -> str | None:
     folded = password.lower()
     if len(set(folded)) < _DIFFERENT_MIN or any(folded in row for row in _KEY_SEQUENCES):
         return "common"
-    rest = folded
-    words = {*_COMMON_WORDS, *(name.partition(".")[0] for name in names)}
-    for word in sorted(words, key=len, reverse=True):
-        if word:
-            rest = rest.replace(word, "")
+    rest = _without_words(folded, names)
     # Reject a known word with no more than a year or a few symbols around it.
     letters = "".join(character for character in rest if character.isalpha())
     if len(rest) < len(folded) and len(letters) < 3 and len(rest) <= 6:
         return "common"
     return None
+
+
+def _without_words(folded: str, names: Iterable[str] = ()) -> str:
+    words = {*_COMMON_WORDS, *(name.partition(".")[0] for name in names)}
+    for word in sorted(filter(None, words), key=len, reverse=True):
+        folded = folded.replace(word, "")
+    return folded
+
+
+def is_weak_passphrase(passphrase: str) -> bool:
+    """Return whether it is too weak for a backup, which can be attacked offline for years.
+
+    Common words don't count towards its length, and neither does a character that continues a
+    repetition or a row of keys. This can't recognize a well-known sentence.
+    """
+    rest = _without_words(passphrase.lower())
+    counted = [
+        character
+        for at, character in enumerate(rest)
+        if at < 2
+        or not any(rest[at - 2 : at + 1] in known for known in (rest[:at], *_KEY_SEQUENCES))
+    ]
+    is_number = not any(character.isalpha() for character in counted)
+    return len(counted) < PASSPHRASE_LENGTH_MIN * (1.5 if is_number else 1)

@@ -9,6 +9,8 @@
                                 {"address", "accessKeyId", "secretAccessKey", "sessionToken",
                                 "region"}
     POST /api/backup/sheet      {"password", "destination"}: the facts for its recovery sheet
+    POST /api/backup/passphrase {"password", "destination", "passphrase"}: changes it, and returns
+                                the sheet. An empty one is generated.
     POST /api/backup/off        {"password", "destination"}; also unmounts its disk
     POST /api/backup/carried    {"password", "name", "volume"}: a friend's backup from a disk
     POST /api/backup/carried-home   the same fields: a friend's backup to a disk
@@ -40,6 +42,7 @@ from garage_lite.web.admin import operations
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
@@ -182,7 +185,7 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
         },
     }
     if passphrase := trim(str(fields.get("passphrase", ""))):
-        wanted |= {"encrypt": True, "passphrase": passphrase}
+        wanted |= {"encrypt": True, "passphrase": passphrase, "refuseWeakPassphrase": True}
     elif "address" in fields or fields.get("encrypt") is True:
         wanted |= {"encrypt": True, "generatedPassphrase": backups.new_passphrase()}
     with _explaining_refusals(ctx):
@@ -288,6 +291,18 @@ async def show_sheet(ctx: RequestContext) -> web.StreamResponse:
     return as_json(await _sheet(ctx, await _destination(ctx)))
 
 
+async def change_passphrase(ctx: RequestContext) -> web.StreamResponse:
+    address, fields = await _destination(ctx), await ctx.json()
+    wanted = {"generatedPassphrase": _backups(ctx).new_passphrase()}
+    if chosen := trim(str(fields.get("passphrase", ""))):
+        if is_weak_passphrase(chosen):
+            raise bad_request(TOO_WEAK)
+        wanted = {"passphrase": chosen}
+    request = {"destination": address, **wanted}
+    await operations.call(ctx.node.admin, "ChangeBackupPassphrase", request)
+    return as_json(await _sheet(ctx, address))
+
+
 async def switch_off(ctx: RequestContext) -> web.StreamResponse:
     address = await _destination(ctx)
     with _explaining_refusals(ctx):
@@ -364,6 +379,7 @@ ROUTES: Final = (
     Route("GET", "/api/backup/disks", list_disks),
     Route("POST", "/api/backup/schedule", set_schedule),
     Route("POST", "/api/backup/sheet", show_sheet),
+    Route("POST", "/api/backup/passphrase", change_passphrase),
     Route("POST", "/api/backup/off", switch_off),
     Route("POST", "/api/backup/carried", import_disk),
     Route("POST", "/api/backup/carried-home", export_disk),

@@ -132,6 +132,7 @@ class RestorePlan:
     partial: bool
     """Whether to accept a backup that lacks data."""
     access: BackupAccess = BackupAccess()
+    is_trial: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,8 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
     backup, fields = chosen_backup(ctx.progress), await ctx.form()
     if backup is None or (access := access_to(ctx, backup)) is None:
         return see_other(CHOICE_PAGE)
-    path = storage.chosen_place(fields)
+    path, trial = storage.chosen_place(fields), fields.get("trial", "")
+    await ctx.progress.save_drafts(trial=trial)  # The form must keep it if it is shown again.
     try:
         if path.startswith(disks.CHOICE):
             await _check_disk(ctx, backup, path)
@@ -90,7 +91,7 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
         return await _form(ctx, backup, wrong, path)
     keep = "yes" if backup.members else fields.get("keep_password", "")
     await ctx.progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")
-    ctx.machine.restorer.start(RestorePlan(backup, path, "partial" in fields, access))
+    ctx.machine.restorer.start(RestorePlan(backup, path, "partial" in fields, access, bool(trial)))
     return see_other(PROGRESS_PAGE)
 
 
@@ -145,6 +146,7 @@ async def _form(
         hint += f" {t('restore.password_hint')}"
     if not backup.is_complete or (failure is not None and failure.is_partial_possible):
         options += checkbox("partial", t("restore.partial"))
+    options += checkbox("trial", t("restore.trial"), checked=bool(ctx.progress.drafts.get("trial")))
     opened = ctx.console.opened_backup
     back = GENERATION_PAGE if opened and len(opened.generations) > 1 else CHOICE_PAGE
     body = (
@@ -173,12 +175,15 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
     ctx.console.opened_backup = None
     is_incomplete = bool(wizard.drafts.get("incomplete"))
     password = "old" if wizard.drafts.get("old_password") else "new"
+    then = t("restore.next_cluster" if backup.members else "restore.next")
+    if wizard.drafts.get("trial"):
+        then = f"{t('restore.trial_on')} {t('restore.trial_next')}"
     body = (
         (notice(t("restore.incomplete"), "warn") if is_incomplete else "")
         + (notice(t("friends.compromised"), "warn") if backup.is_compromised else "")
         + f'<section class="card">{summary(ctx, backup)}</section>'
         f"<p>{escape(t('restore.done_text'))} {escape(t(f'restore.password_{password}'))}</p>"
-        f"<p>{escape(t('restore.next_cluster' if backup.members else 'restore.next'))}</p>"
+        f"<p>{escape(then)}</p>"
         f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
     return document(ctx, t("restore.done"), body, back=PROGRESS_PAGE)

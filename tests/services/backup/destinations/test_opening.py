@@ -19,12 +19,15 @@ from garage_lite.services.backup.opening import (
     open_repository,
 )
 from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
     BackupFailed,
     DestinationFull,
     WrongPassphrase,
 )
+from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.retention import Retention
-from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, Owner
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, Owner, checksum_line
+from garage_lite.services.backup.roots import newest_root
 from tests.services.backup.destinations.backups import (
     ENCRYPTED,
     FOLDER,
@@ -199,7 +202,7 @@ async def test_places_without_a_backup_are_named():
 
 @pytest.mark.parametrize("location", [PLAIN, ENCRYPTED])
 @simulated
-async def test_a_run_rebuilds_two_damaged_roots_only_if_they_are_plain(location):
+async def test_a_run_rebuilds_two_damaged_roots_unless_the_key_is_lost_too(location):
     host = SimHost()
     await back_up(host, FIRST, location)
     for path in ROOTS:
@@ -207,11 +210,40 @@ async def test_a_run_rebuilds_two_damaged_roots_only_if_they_are_plain(location)
     with pytest.raises(BackupFailed, match="both copies"):
         await read_back(host, location)
     if location.encrypt:
+        key_file = host.read(f"{FOLDER}/{KEY_FILE}")
+        host.files.rot(f"{FOLDER}/{KEY_FILE}", 100)
         await refused(host, "both copies", location)
-    else:
-        await refused(host, "another node", location, OTHER)
-        await back_up(host, SECOND)
-        assert await read_back(host) == [set(SECOND)]
+        host.write(f"{FOLDER}/{KEY_FILE}", key_file)
+    await refused(host, "another node", location, OTHER)
+    await back_up(host, SECOND, location)
+    assert await read_back(host, location) == [set(SECOND)]
+
+
+@pytest.mark.parametrize("location", [PLAIN, ENCRYPTED])
+@simulated
+async def test_a_flipped_bit_in_one_root_costs_nothing(location):
+    host = SimHost()
+    await back_up(host, FIRST, location)
+    good, root = host.read(ROOTS[0]), (await describe(host, location)).root
+    header = good.index(b"\n", good.index(b"checksum"))
+    for at in (*range(header + 3), len(good) - 2, len(good) - 1):
+        for bit in range(8) if at == good.index(b"2\n") else [at % 8]:
+            flipped = good[:at] + bytes([good[at] ^ 1 << bit]) + good[at + 1 :]
+            copies = dict(zip((ROOT, ROOT_COPY), (flipped, good)[:: 1 - at % 2 * 2], strict=True))
+            found = newest_root(copies, location, lambda key: Keys.unwrap(key, location.passphrase))
+            assert found.root == root and [copies[name] for name in found.damaged] == [flipped]
+
+
+@simulated
+async def test_a_newer_format_is_believed_with_its_checksum_or_without_an_intact_copy():
+    host = SimHost()
+    await back_up(host, FIRST)
+    header = b"garage-lite backup\nformat 3\n"
+    host.write(ROOTS[0], header + checksum_line(header, b"new\n") + b"new\n")
+    await refused(host, "newer version")
+    for path in ROOTS:
+        host.write(path, header + b"anything")
+    await refused(host, "newer version")
 
 
 @pytest.mark.tier("slow")

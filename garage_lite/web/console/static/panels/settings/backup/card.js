@@ -11,9 +11,11 @@ import { html, useState } from "../../../view.js";
 import { AddDialog } from "./add.js";
 import { Checked } from "./checked.js";
 import { History, SettingsDialog } from "./history.js";
+import { PassphraseDialog } from "./passphrase.js";
 import { BucketsDialog, PlanNotices } from "./plan.js";
 import { RecoverySheet } from "./sheet.js";
 import { fetchStatus, LastGood, progressOf, titleOf, usePlaces } from "./summary.js";
+import { TrialRestore } from "./trial.js";
 
 export function Backup() {
   const result = useJobs(fetchStatus);
@@ -34,8 +36,9 @@ export function Backup() {
   const ChosenDialog = chosen && !isAdding && DIALOGS[dialog.name];
   return html`<section class="card stack"><div><h2>${t("backup.title")}</h2>
     <p class="hint">${t(layout?.roles.length > 1 ? "destination.cluster_hint" : "backup.hint")} <a href="/manual/guide/keep-safe" target="_blank">${t("backup.guide")}</a></p></div>
-    <${QueryResult} result=${result}>${({ destinations, lastGood, unavailableReason }) => html`<div class="stack">
-      ${unavailableReason && html`<${Notice} kind="warn">${t("destination.unavailable", { why: unavailableReason })}<//>`}
+    <${QueryResult} result=${result}>${({ destinations, lastGood, isTrialRestore, unavailableReason }) => html`<div class="stack">
+      ${isTrialRestore && html`<${TrialRestore} />`}
+      ${!isTrialRestore && unavailableReason && html`<${Notice} kind="warn">${t("destination.unavailable", { why: unavailableReason })}<//>`}
       ${destinations.map((each) => html`<${Destination} key=${each.destination} entry=${each} place=${places[each.destination]} reload=${result.reload}
         open=${(name) => setDialog({ name, destination: each.destination })} />`)}
       ${!destinations.length && html`<${LastGood} lastGood=${lastGood} /><p class="soft">${t("backup.off")}</p>
@@ -79,7 +82,7 @@ function Destination({ entry, place, open, reload }) {
       ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
       <${AsyncButton} key="pause" class="button small" run=${start(entry.pausedAt ? "ResumeBackup" : "PauseBackup")}>${t(entry.pausedAt ? "destination.resume" : "destination.pause")}<//>
       ${hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
-      ${opener("sheet", t("sheet.title"))}${opener("buckets", t("plan.choose"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
+      ${opener("sheet", t("sheet.title"))}${isEncrypted && opener("passphrase", t("sheet.change"))}${opener("buckets", t("plan.choose"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
 }
 
 function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {
@@ -91,4 +94,4 @@ function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }
     <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
 }
 
-const DIALOGS = { off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet };
+const DIALOGS = { off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet, passphrase: PassphraseDialog };

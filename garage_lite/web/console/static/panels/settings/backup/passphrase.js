@@ -1,0 +1,38 @@
+// Changes the passphrase of a backup, and then shows its new recovery sheet.
+import { request } from "../../../api.js";
+import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Notice } from "../../../parts/status.js";
+import { t } from "../../../texts.js";
+import { html, useRef, useState } from "../../../view.js";
+import { Check, VERBATIM } from "../../transfer/server.js";
+import { RecoverySheet } from "./sheet.js";
+
+export function PassphraseDialog(props) {
+  const { entry, close, reload } = props;
+  const [isChosen, setChosen] = useState(false);
+  const [sheet, setSheet] = useState(null);
+  const fetched = useRef(null);
+  if (sheet) return html`<${RecoverySheet} ...${props} dialog=${{ sheet }} />`;
+  const submit = async ({ password, passphrase, again }) => {
+    if (passphrase !== again) throw new Error(t("sheet.change_differs"));
+    const body = { password, passphrase, destination: entry.destination };
+    try {
+      fetched.current = await request("/api/backup/passphrase", { body });
+    } finally {
+      await reload(); // A change that was interrupted may have left a passphrase to confirm.
+    }
+  };
+  return html`<${FormDialog} title=${t("sheet.change")} action=${t("sheet.change")} submit=${submit}
+    close=${() => (fetched.current ? setSheet(fetched.current) : close())}>
+    <p>${t("sheet.change_hint")}</p>
+    <${Notice} kind="warn">${t("sheet.change_limits")} ${t(`sheet.change_${entry.kind}`)}<//>
+    <${Check} label=${t("sheet.change_own")} checked=${isChosen}
+      onChange=${(event) => setChosen(event.target.checked)} />
+    ${isChosen && html`<${ChosenFields} />`}
+    <${Password} /><//>`;
+}
+
+const ChosenFields = () => html`<div class="stack">
+  <${Field} label=${t("sheet.change_new")} hint=${t("sheet.change_new_hint")}
+    name="passphrase" required ...${VERBATIM} />
+  <${Field} label=${t("sheet.change_again")} name="again" required ...${VERBATIM} /></div>`;
