@@ -188,6 +188,11 @@ def old(browser, tmp_path_factory):
         schedule(page)
         passphrase = read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+        press(page, "Pause")
+        expect(page.get_by_text("Paused since")).to_be_visible()
+        expect(page.get_by_role("button", name="Back up now")).to_be_hidden()
+        look(page, "backup-paused")
+        press(page, "Resume")
         damage_and_unplug(page, box, machine)
         back_up_to_a_folder(page, directory / "plain")
         assert machine.disks["sdb"].mounted is not None

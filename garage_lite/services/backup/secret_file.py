@@ -125,7 +125,7 @@ def _encode(by_address: dict[str, Secrets]) -> bytes:
 
 
 class SecretFile:
-    """Only one change may be in progress at a time. Changes raise StorageFailed."""
+    """Changes are made in the order of the calls, and raise StorageFailed."""
 
     def __init__(self, files: Files, directory: str) -> None:
         """This blocks. A file that can't be read is logged, and counts as empty."""
@@ -133,6 +133,7 @@ class SecretFile:
         self._path = f"{directory}/{SECRETS_NAME}"
         self._by_address: dict[str, Secrets] = {}
         self._is_unread = False
+        self._saving = asyncio.Lock()
         try:
             self._by_address = _decode(read_whole(files, self._path, MIB) or b"{}")
         except (OSError, ValueError, TypeError, AttributeError) as error:
@@ -143,12 +144,17 @@ class SecretFile:
         return self._by_address.get(address, Secrets())
 
     async def set(self, address: str, secrets: Secrets) -> None:
-        if secrets != self.of(address):
-            await self._save({**self._by_address, address: secrets})
+        async with self._saving:
+            if secrets != self.of(address):
+                await self._save({**self._by_address, address: secrets})
 
     async def keep_only(self, scheduled: Collection[str]) -> None:
         """Forget the other destinations. An unconfirmed passphrase stays, because it may be the
         only copy."""
+        async with self._saving:
+            await self._keep_only(scheduled)
+
+    async def _keep_only(self, scheduled: Collection[str]) -> None:
         known = self._by_address.items()
         unconfirmed = [
             (address, Secrets(each.passphrase, is_unconfirmed=True, former=each.former))

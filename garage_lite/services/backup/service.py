@@ -67,7 +67,8 @@ class BackupService(Destinations):
         self._hostname, self._console_directory = hostname, console_directory
         self.directories = [node.config.metadata_dir, *(d.path for d in node.config.data_dir)]
         self.dispatcher = Dispatcher(self, self._node_source)
-        self._changing = asyncio.Lock()
+        self._changes: dict[str, asyncio.Event] = {}
+        """By address. The event is set when the change of that destination has ended."""
 
     async def run_schedule(self) -> None:
         """Run the backups that are due, until cancelled."""
@@ -177,8 +178,8 @@ class BackupService(Destinations):
 
         A chosen one is never compared, so that this does not help to guess it.
         """
-        async with self._changing:
-            address = self.scheduled(address).address
+        address = self.scheduled(address).address
+        async with self._changing(address):
             secrets = self.secrets.of(address)
             if secrets.passphrase is None or as_generated(secrets.passphrase) is None:
                 raise InvalidArgument("This backup has no generated passphrase to confirm.")
@@ -195,7 +196,7 @@ class BackupService(Destinations):
 
         address = self.scheduled(address).address
         async with (
-            self._changing,
+            self._changing(address),
             _checking(address),
             self.dispatcher.claiming(Kind.COMMAND) as claim,
         ):
@@ -220,6 +221,20 @@ class BackupService(Destinations):
 
     # --- changes of the schedule
 
+    @contextlib.asynccontextmanager
+    async def _changing(self, *addresses: str) -> AsyncIterator[None]:
+        """Be the only one to change these destinations. One that hangs must not block others."""
+        while busy := [self._changes[each] for each in addresses if each in self._changes]:
+            await busy[0].wait()
+        ended = asyncio.Event()
+        self._changes |= dict.fromkeys(addresses, ended)
+        try:
+            yield
+        finally:
+            for each in addresses:
+                del self._changes[each]
+            ended.set()
+
     async def set_schedule(
         self,
         address: str,
@@ -239,8 +254,8 @@ class BackupService(Destinations):
         from garage_lite.services.backup.scheduled import check_request
 
         address = check_request(address, interval_s, options)
-        async with self._changing:
-            replaced = self.record.replaced_by(address, add=options.add)
+        async with self._changing(address):
+            self.record.replaced_by(address, add=options.add)  # refuses before anything is written
             plan = Plan(self, address, options)
             await plan.begin()
             async with _checking(address):
@@ -251,6 +266,7 @@ class BackupService(Destinations):
             every_s = interval_s or (old.interval_s if old else INTERVAL_SECONDS_DEFAULT)
 
             def change(record: BackupRecord) -> BackupRecord:
+                replaced = record.replaced_by(address, add=options.add)
                 record = record.scheduled(address, every_s, now_ms, run, replaced)
                 return plan.applied(record, now_ms).changed(address, **fields)
 
@@ -326,17 +342,18 @@ class BackupService(Destinations):
 
     async def clear_schedule(self, address: str | None = None) -> None:
         """Remove one destination or all, and cancel their runs. They keep their backups."""
-        async with self._changing:
-            removed = self.chosen(address) if address is not None else self.addresses()
+        removed = self.chosen(address) if address is not None else self.addresses()
+        async with self._changing(*removed):
             await self.store(lambda record: record.without(removed))
             self.dispatcher.wake()
-            await self._forget_secrets()
+        await self._forget_secrets()
 
     async def _forget_secrets(self) -> None:
         """Also remove the caches of the destinations that are no longer scheduled."""
-        await self.caches.keep_only(self.addresses())
+        await self.caches.keep_only([*self.addresses(), *self._changes])
         try:
-            await self.secrets.keep_only([*self.addresses(), *secret_keys(self.record)])
+            kept = [*self.addresses(), *self._changes, *secret_keys(self.record)]
+            await self.secrets.keep_only(kept)
         except GarageLiteError as error:  # the schedule has changed all the same
             log.warning("The secrets of a former backup can't be removed: %s", error.message)
 

@@ -21,7 +21,7 @@ from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM
 from tests.release.nodes import ROOT, TreeNode, request
 from tests.release.released_code import released_tree  # noqa: F401
-from tests.services.backup.machine import command
+from tests.services.backup.machine import BUCKET, command
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import SimHost, content
 from tests.waiting import until
@@ -192,6 +192,45 @@ def test_a_failed_schedule_is_reported_until_a_run_succeeds(machine):
     assert call("POST", "StartBackup")["isRunning"]
     until(lambda: call("GET", "GetBackupStatus")["lastError"] is None)
     assert call("POST", "SetBackupSchedule", {"remove": True})["schedule"] is None
+
+
+def test_a_long_run_can_be_watched_read_beside_and_paused(machine):
+    folder, checker = str(machine.usb / "backup"), Checker(document())
+
+    def shown():
+        found = admin(machine, "GET", "GetBackupStatus")[1]
+        assert checker.faults(found, {"$ref": "#/components/schemas/BackupStatus"}, "") == []
+        return found["destinations"][0]
+
+    def backup(*arguments):
+        return command("-c", machine.config, "backup", *arguments)
+
+    machine.call("PUT", "old", b"kept")
+    machine.cli("backup", "schedule", folder)
+    machine.cli("backup", "run")
+    machine.cli("backup", "schedule", folder, "--bandwidth", "10K")
+    machine.call("PUT", "new", os.urandom(3_000_000))
+    machine.call("DELETE", "old")
+    admin(machine, "POST", "StartBackup")
+    until(lambda: shown()["state"] == "running" and snapshots(machine))
+    assert "old" in backup("browse", folder, BUCKET).stdout
+    assert backup("verify", folder).returncode == 0
+    assert backup("restore-files", folder, BUCKET, "--key", "old").returncode == 0
+    assert machine.call("GET", "old") == b"kept"
+    until(lambda: shown()["state"] == "running")
+
+    assert "are paused" in backup("pause").stdout
+    until(lambda: not snapshots(machine))
+    machine.stop()
+    machine.start()
+    assert "Paused:" in backup("status").stdout
+    refused = backup("run", folder)
+    assert refused.returncode == 1 and "backup resume" in refused.stderr
+    machine.cli("backup", "schedule", folder, "--bandwidth", "0")
+    assert shown()["state"] == "paused" and shown()["isRunRequested"]
+    machine.cli("backup", "resume", folder)
+    until(lambda: not shown()["isRunRequested"])
+    assert (shown()["lastGood"]["objects"], shown()["lastError"]) == (2, None)
 
 
 def test_secrets_from_files_and_the_environment_come_back(machine, monkeypatch):

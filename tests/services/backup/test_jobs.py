@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
-from garage_lite.core.health.backups import BackupSchedule
+from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
 from garage_lite.core.limits import BACKUP_JOBS_MAX
 from garage_lite.services.backup import priorities, remote
 from garage_lite.services.backup.create import create
@@ -21,6 +21,7 @@ from tests.services.backup.test_schedule import (
     FRIEND,
     GENERATED,
     MINUTE,
+    WORDS,
     Box,
     fast_key_derivation,  # noqa: F401
     run_all,
@@ -234,3 +235,25 @@ def test_a_first_backup_is_overdue_only_while_it_makes_no_progress():
     assert first.is_overdue(now_ms + DAY * 1000)
     assert first._replace(paused_ms=now_ms).is_overdue(now_ms)
     assert first._replace(good_ms=0).is_overdue(now_ms)
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_setting_a_destination_that_hangs_does_not_block_another():
+    class Hanging(Link):
+        async def write(self, name, buffers):
+            await self.is_open.wait()
+            await super().write(name, buffers)
+
+    host, box = SimHost(), Hanging()
+    box.is_open.clear()
+    async with serving(host, box) as (_, service):
+        chosen = ScheduleOptions(add=True, passphrase=WORDS)
+        hanging = asyncio.create_task(service.set_schedule(FRIEND, DAY, False, chosen))
+        await asyncio.sleep(1)
+        async with asyncio.timeout(5):
+            await service.set_schedule(FOLDER, DAY)
+            await service.clear_schedule(FOLDER)
+        box.is_open.set()
+        await hanging
+        assert (service.addresses(), service.passphrase_of(FRIEND)) == ([FRIEND], WORDS)
