@@ -45,6 +45,7 @@ AWAY_SECONDS_MAX: Final = 35 * 86_400
 LEFT_OUT_MAX: Final = 64
 """How many buckets a destination can leave out. Each generation lists them in the root file."""
 INCOMPLETE: Final = "The backup is incomplete."
+UNACCEPTED: Final = "The node has a loss that is not accepted yet"
 """Begins the message of a run that has saved all that the node could read."""
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
@@ -263,6 +264,8 @@ class BackupSchedule(NamedTuple):
     """Whether its last run was cut off, so that the next follows soon."""
     progressed_ms: int | None = None
     """When a long run was last seen copying, until it has ended."""
+    incomplete_runs: int = 0
+    """How many runs in a row were incomplete, if the last one was."""
 
     @property
     def is_folder(self) -> bool:
@@ -272,13 +275,25 @@ class BackupSchedule(NamedTuple):
     def suggests_history(self) -> bool:
         return self.retention == _ONE_GENERATION and not self.is_retention_chosen
 
-    def is_due(self, now_ms: int) -> bool:
-        """Return whether to start a run. Recorded times in the future do not delay it."""
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether the last run has stored an incomplete generation."""
+        return self.failure is not None and self.failure.message.startswith(INCOMPLETE)
+
+    def is_due(self, now_ms: int, *, has_loss: bool = True) -> bool:
+        """Return whether to start a run. Recorded times in the future do not delay it.
+
+        An incomplete run mostly has a lasting cause, so its retries soon end. That does not hold
+        once the node no longer has the unaccepted loss that the run has named.
+        """
         if self.is_away:
             return False
-        failures = int(self.failure is not None)
-        last_ms = self.failure.at_ms if self.failure else self.good_ms
-        rule = Schedule(self.interval_s, retry_first_s=RETRY_SECONDS)
+        failure, pause_s = self.failure, RETRY_SECONDS
+        if failure and self.is_incomplete and (has_loss or UNACCEPTED not in failure.message):
+            pause_s *= 6 ** min(max(self.incomplete_runs - 1, 0), 6)
+        last_ms = failure.at_ms if failure else self.good_ms
+        rule = Schedule(self.interval_s, pause_s, pause_s)
+        failures = int(failure is not None)
         return last_ms is None or rule.due_ms(now_ms, last_ms, last_ms, failures) == now_ms
 
     def is_progressing(self, now_ms: int) -> bool:
@@ -314,7 +329,7 @@ class BackupSchedule(NamedTuple):
     def is_checked(self) -> bool:
         """Whether it gets the daily check. A node whose backups stay incomplete needs it too."""
         if self.failure is not None:
-            return self.failure.message.startswith(INCOMPLETE)
+            return self.is_incomplete
         return self.good_ms is not None
 
     def is_sample_due(self, now_ms: int) -> bool:
@@ -438,7 +453,10 @@ class BackupRecord:
         return found.intersection(*(buckets for buckets, each in lacking if each.good_ms))
 
     def failed(self, address: str, failure: FailedRun) -> BackupRecord:
-        return self.changed(address, failure=failure)
+        old = self.find(address)
+        before = old.incomplete_runs if old is not None and old.is_incomplete else 0
+        count = (before + 1) * failure.message.startswith(INCOMPLETE)
+        return self.changed(address, failure=failure, incomplete_runs=count)
 
     def rows(self) -> dict[str, bytes]:
         """Return the state to store, by name. The rows must be written together."""

@@ -25,11 +25,11 @@ from garage_lite.services.backup.changes import (
     changes_since_newest,
     note_whole,
 )
-from garage_lite.services.backup.cleanup import prune_if_due
+from garage_lite.services.backup.cleanup import prune_if_due, with_room
 from garage_lite.services.backup.copying import Copy
 from garage_lite.services.backup.copying import Report as Report
 from garage_lite.services.backup.format1 import convert
-from garage_lite.services.backup.generations import commit_generations, prune_repository
+from garage_lite.services.backup.generations import commit_generations
 from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.left_out import BucketChanges, in_history, last_choice, left_out_of
@@ -40,7 +40,6 @@ from garage_lite.services.backup.repair import Repair, VerifyLater
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
-    DestinationFull,
 )
 from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
@@ -108,16 +107,15 @@ async def create(
         await _compare(source, address, repository.root)
         report(Progress("snapshot"))
         await source.begin(address, repository.mount or None)
-        try:
+        repair = Repair(repository, report, verify_later)
+        run = _Run(source, repository, writer, report, left_out, retention)
+
+        async def attempt() -> Generation:
             await convert(repository, writer)
-            repair = Repair(repository, report, verify_later)
             await repair.find_damage(check_all=check_all)
-            run = _Run(source, repository, writer, report, left_out, retention)
-            generation = await run.add_generation()
-        except DestinationFull:
-            if location.is_folder:
-                await _free_added_packs(repository, writer)
-            raise
+            return await run.add_generation()
+
+        generation = await with_room(repository, writer, attempt)
         copied_bytes, summary, seen = writer.written_bytes, generation.summary, repository.seen
         await source.committed(address, seen)
         await repair.committed()
@@ -265,11 +263,3 @@ async def _previous_tables(repository: Repository) -> Tables:
             except BackupDamaged as error:
                 log.warning("An earlier generation is damaged: %s", error.message)
     return {}
-
-
-async def _free_added_packs(repository: Repository, writer: BlobWriter) -> None:
-    """Otherwise they would keep the disk full, even after their objects have been deleted."""
-    try:
-        await prune_repository(repository, writer, rewrite=False)
-    except BackupFailed as error:
-        log.warning("The files of the failed run stay in the backup: %s", error.message)

@@ -137,7 +137,7 @@ class Destinations:
 
     async def note_failure(self, address: str, message: str) -> None:
         failure = FailedRun(self.host.clock.now_ms(), message[:MESSAGE_CHARS_MAX])
-        await self.note_fields(address, failure=failure)
+        await self.note(lambda record: record.failed(address, failure))
 
     # --- reaching a destination
 

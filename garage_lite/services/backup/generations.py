@@ -229,6 +229,17 @@ async def commit_generations(repository: Repository, writer: BlobWriter, root: R
     await repository.commit(replace(root, metadata_copies=2))
 
 
+async def drop_generations(repository: Repository, root: Root) -> None:
+    """Commit a root with fewer generations. On a full destination, one copy of it is enough to go
+    on and free their space. Raises DestinationFull if there is no room for that."""
+    try:
+        await repository.commit(root, make_room=True)
+    except DestinationFull:
+        now = repository.root
+        if (now.retention, now.generations) != (root.retention, root.generations):
+            raise
+
+
 async def prune_repository(
     repository: Repository, writer: BlobWriter, *, rewrite: bool = True, keep: str | None = None
 ) -> bool:
@@ -237,13 +248,17 @@ async def prune_repository(
     While a generation's metadata can't be read, any blob may be one of its own, so nothing is
     removed. After UNREADABLE_RUNS_MAX runs the damage counts as permanent: the generation keeps
     all that its readable metadata leads to, and no restore could find the rest. Without `rewrite`,
-    nothing is written, as on a full disk. The blobs that the query `keep` selects stay too.
+    nothing is written, as on a full disk.
+
+    The query `keep` selects what a run in progress needs. That stays instead of the data of a
+    checkpoint, which may lack any of it.
     """
     if repository.is_root_unsure:
         return False
     await (writer.flush() if rewrite else writer.settle())
     generations = repository.root.generations
-    damage = await mark(repository, generations, use_cache=True)
+    is_replaced = keep is not None and all(each.is_checkpoint for each in generations)
+    damage = await mark(repository, () if is_replaced else generations, use_cache=True)
     runs = [each.history.get(UNREADABLE_RUNS, 0) for each in generations]
     counted = [
         min(count + 1, UNREADABLE_RUNS_MAX) if at in damage else 0 for at, count in enumerate(runs)
@@ -259,9 +274,9 @@ async def prune_repository(
             if any(runs[at] == 0 for at in doubted):
                 await repository.set_damage_found(True)
         return False
-    if keep is not None:
-        await need_selected(repository.blobs, keep)
     await need_twice(repository.blobs, generations)
+    if keep is not None:
+        await need_selected(repository.blobs, f"{keep} UNION ALL SELECT blob FROM needed_twice")
     try:
         await repository.wait_for_readers()
         await format1.remove_unneeded(repository, generations)
@@ -296,8 +311,12 @@ async def set_retention(
                 f"The index of the backup in {location.address} is damaged. Run a backup first."
             )
         root = replace(repository.root, retention=retention).retained()
-        await repository.commit(root, make_room=True)
         async with contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer:
+            try:
+                await drop_generations(repository, root)
+            except DestinationFull:  # A failed run may have taken a server past its quota.
+                await prune_repository(repository, writer, rewrite=False)
+                await drop_generations(repository, root)
             try:
                 await prune_repository(repository, writer)
             except DestinationFull:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import DamagedRow
-from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, BackupRecord
+from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, UNACCEPTED, BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
 from garage_lite.services.backup.location import Ancestry
 from garage_lite.services.backup.repository.root import Generation
@@ -108,7 +108,7 @@ class NodeHistory:
             "losses": [[loss.kind.value, loss.at_ms, list(loss.details)] for loss in losses],
         }
         causes = "; ".join(": ".join([_words(loss), *loss.details[:1]]) for loss in losses)
-        problem = f"The node has a loss that is not accepted yet ({causes}). {ADVICE}"
+        problem = f"{UNACCEPTED} ({causes}). {ADVICE}"
         return history, [problem] if losses else []
 
 

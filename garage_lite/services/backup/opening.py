@@ -28,6 +28,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
     DestinationFull,
+    KeepsRemovedFiles,
     KnowsSpace,
     WrongPassphrase,
 )
@@ -92,6 +93,7 @@ class _Destination:
             self.backend = WaitingBackend(self.backend, location.waiting)
         if location.readers is not None:
             self.backend = _SparingReaders(self.backend, location.readers)
+        self.vault = backend if isinstance(backend, KeepsRemovedFiles) else None
         self.copies: dict[str, bytes | None] = {}
         self.key_file: bytes | None = None
         self.outdated: set[WrappedKey] = set()
@@ -212,6 +214,8 @@ class Repository:
         self.host, self.location, self.run = destination.host, destination.location, destination.run
         self.backend, self.folder = destination.backend, destination.folder
         self.root, self.keys = found.root, found.keys
+        self.vault = destination.vault
+        """The backend, if removing a file frees no space there at once."""
         self.damaged_roots = found.damaged
         """The names of the copies of the root, and of the key file, that are damaged or missing."""
         self.is_new = False
@@ -252,7 +256,7 @@ class Repository:
     async def commit(self, root: Root, *, make_room: bool = False) -> None:
         """Replace the root durably, in the claimant's name and with the next sequence.
 
-        With `make_room`, a copy is removed before it is written if the destination is full.
+        With `make_room`, a copy is removed before it is written if that makes room for it.
         """
         claimant, entropy = self._claimant, self.host.entropy
         assert claimant is not None, "the backup was opened only for reading"
@@ -273,7 +277,7 @@ class Repository:
             try:
                 await self._write_copy(name, root, data)
             except DestinationFull:
-                if not make_room or other not in self._current:
+                if not make_room or self.vault is not None or other not in self._current:
                     raise
                 await self.backend.remove(name)
                 self._destination.copies[name] = None

@@ -23,6 +23,7 @@ from garage_lite.core.health.backups import (
     FailedRun,
     Progress,
 )
+from garage_lite.core.health.losses import LossKind
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup import jobs
@@ -175,7 +176,9 @@ class Runner:
         if schedule.is_away:
             return False
         is_retry = schedule.is_unfinished and self._now_s() >= self._retry_s
-        return is_new_policy or (now_ms is not None and (is_retry or schedule.is_due(now_ms)))
+        has_loss = any(each.kind is not LossKind.REPAIRED for each in self._known.node.losses.open)
+        is_due = now_ms is not None and (is_retry or schedule.is_due(now_ms, has_loss=has_loss))
+        return is_new_policy or is_due
 
     # --- the active job
 

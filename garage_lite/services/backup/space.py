@@ -36,7 +36,9 @@ async def require_space(source: BackupSource, repository: Repository, wanted_byt
         location = repository.location
         if location.on is not None and free < _FULL_BYTES:
             location.on.disk.note(DiskEvent.OUT_OF_SPACE)
-        raise DestinationFull(_refusal(location, needed, free))
+        full = DestinationFull(_refusal(location, needed, free))
+        full.lacking_bytes = needed - free
+        raise full
 
 
 def _refusal(location: Location, needed: int, free: int) -> str:

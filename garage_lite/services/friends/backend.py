@@ -66,6 +66,7 @@ class FriendBackend:
     """Implements `Backend`."""
 
     is_offsite = True
+    keep_days = protocol.VAULT_DAYS
 
     def __init__(self, address: str, links: Links) -> None:
         self.address = address
@@ -193,6 +194,10 @@ class FriendBackend:
     async def history(self, name: str, before_us: int) -> list[Version]:
         """Return the newest of the versions that the host has of a file before a time."""
         return await self._call(protocol.HISTORY, [name, before_us], protocol.read_history)
+
+    async def used_bytes(self) -> int:
+        """Implements `KeepsRemovedFiles`."""
+        return (await self.status()).used
 
     async def damaged_files(self) -> list[str]:
         """Implements `ReportsDamage`. An older host reports nothing."""

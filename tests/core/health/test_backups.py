@@ -8,7 +8,9 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import (
     DESTINATIONS_MAX,
+    INCOMPLETE,
     STATE_NAME,
+    UNACCEPTED,
     BackupRecord,
     CheckPass,
     FailedRun,
@@ -137,3 +139,18 @@ def test_the_position_of_a_check_is_stored_and_may_gain_fields():
     record = BOTH.changed(FRIEND, check=check, full_check=check._replace(position=None))
     assert BackupRecord.load(record.rows().get).destinations == record.destinations
     assert CheckPass.unpack([*check, "later"]) == check
+
+
+def test_incomplete_runs_are_soon_repeated_only_at_the_interval():
+    def hours_of_runs(message, **options):
+        record, hours = BackupRecord().scheduled("/usb", 86_400, 0), []
+        for hour in range(60):
+            if record.schedule.is_due(hour * 3_600_000, **options):
+                record = record.failed("/usb", FailedRun(hour * 3_600_000, message))
+                hours.append(hour)
+        return hours
+
+    assert hours_of_runs(f"{INCOMPLETE} Lost blocks", has_loss=False) == [0, 1, 7, 31, 55]
+    assert hours_of_runs(f"{INCOMPLETE} {UNACCEPTED}") == [0, 1, 7, 31, 55]
+    assert hours_of_runs(f"{INCOMPLETE} {UNACCEPTED}", has_loss=False) == list(range(60))
+    assert hours_of_runs("The disk is full.") == list(range(60))

@@ -71,10 +71,11 @@ class _Leased(Forwarding):
             await self.inner.write(LOCK, [content.encode()])
             self._is_written = True
 
-    async def _check(self) -> None:
+    async def _check(self, *, may_write: bool = True) -> None:
         holder = await self._holder()
         if holder is None and not self._is_written:
-            await self._write()
+            if may_write:
+                await self._write()
         elif holder is None or holder[1] != self._run:
             raise BackupFailed(
                 f"Another backup or command has begun to write to {self.address}, or its file"
@@ -100,7 +101,7 @@ class _Leased(Forwarding):
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
         if name in (ROOT, ROOT_COPY, KEY_FILE):
-            await self._check()
+            await self._check(may_write=False)  # The root needs the room that was made for it.
         await self.inner.write(name, buffers)
 
     async def remove(self, name: str) -> None:

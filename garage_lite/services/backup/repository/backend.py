@@ -16,6 +16,9 @@ KEY_FILE: Final = f"{ROOT}.key"
 class DestinationFull(BackupFailed):
     """The destination has no room for a file."""
 
+    lacking_bytes: int | None = None
+    """How many more a run needs at least, if that is known."""
+
 
 class DestinationUnreachable(BackupFailed):
     """The destination is disconnected, stalls or fails. The same call may succeed later."""
@@ -84,4 +87,15 @@ class ReportsDamage(Protocol):
 class KnowsSpace(Protocol):
     async def free_bytes(self) -> int | None:
         """Return how much can still be written, or None if that is unknown or has no limit."""
+        ...
+
+
+@runtime_checkable
+class KeepsRemovedFiles(Protocol):
+    """A backend whose removed and replaced files go on counting against its quota."""
+
+    keep_days: int
+
+    async def used_bytes(self) -> int:
+        """Return the size of all files that count."""
         ...

@@ -140,7 +140,7 @@ async def reclaim(writer: BlobWriter, size: int) -> None:
     Space is short, so a group takes no more than the earlier ones have freed.
     """
     scratch, partly_used = writer.blobs.scratch, "FROM usage WHERE used > 0 AND unused > 0"
-    if await scratch.query(f"SELECT total(unused) < ? {partly_used}", size) == [(1,)]:
+    if size > (await scratch.query(f"SELECT total(unused) {partly_used}"))[0][0]:
         return
     group, group_bytes, room, chosen = list[int](), 0, 0, 0
     statement = f"SELECT id, used, unused {partly_used} ORDER BY unused / used DESC, id"
