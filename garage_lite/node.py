@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import os
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -51,7 +50,6 @@ from garage_lite.core.disk.block.guarded_files import MetadataFiles
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.block.survey import DirectorySurvey
-from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.high_water import is_snapshot
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -74,7 +72,7 @@ from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.host_names import NodeHosts, normal_host
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.net.mesh.mesh import Mesh
-from garage_lite.core.net.rpc.identity import NodeKey, read_node_id
+from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.peers import Cluster, Peers
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.quorum import Consistency
@@ -112,9 +110,6 @@ METALOG: Final = "metalog"
 """The directory of the metadata store, in `metadata_dir`."""
 RESTORE_MARKER: Final = "restore-in-progress"
 """A file in `metadata_dir` that exists from the first to the last write of a restore."""
-TRIAL_MARKER: Final = "trial-restore"
-"""A file in `metadata_dir` of a trial restore. Beside the original, it has three lines: the id of
-that node in hex, its metadata directory and its configuration file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -671,24 +666,6 @@ def _is_on_trial(peers: Peers, own: NodeId, final: asyncio.Event | None, node: N
     if node == own:
         return final is not None and not final.is_set()
     return peers.facts_of(node).get(TRIAL_FACT) is True
-
-
-def trial_restore(files: Files, config: Config) -> TrialRestore | None:
-    """This blocks. A copy beside the original is a trial until it takes the original's place."""
-    marker = read_whole(files, f"{config.metadata_dir}/{TRIAL_MARKER}", 1 << 16)
-    if marker is None:
-        return None
-    if len(lines := marker.decode(errors="surrogateescape").splitlines()) != 3:
-        return TrialRestore.REQUESTED
-    node, directory, config_file = lines
-    own = map(os.path.realpath, (config.metadata_dir, config.source or "/"))
-    if not {directory, config_file}.isdisjoint(own):
-        return None
-    try:
-        original = read_node_id(files, directory)
-    except (OSError, DataDirError):  # It may well be there.
-        return TrialRestore.BESIDE
-    return TrialRestore.BESIDE if original and original.hex() == node else None
 
 
 def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:

@@ -44,7 +44,7 @@ from garage_lite.core.optional import usable_cores
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
-from garage_lite.node import Node, Platform, running_node, trial_restore
+from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
@@ -58,6 +58,7 @@ from garage_lite.server.volumes import (
     warn_of_file_systems,
 )
 from garage_lite.services.alerts.dispatcher import Dispatcher
+from garage_lite.services.backup.host import Host, trial_restore
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -252,7 +253,7 @@ async def serving(
     listeners open. Raises GarageLiteError or OSError.
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
-    if trial := await asyncio.to_thread(trial_restore, files, config):
+    if trial := await asyncio.to_thread(trial_restore, Host(), config):
         log.warning("%s", IS_TRIAL)
         config = _isolated(config)
     settings, discovery = mesh_settings(config), _discovery(config)

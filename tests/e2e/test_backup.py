@@ -26,6 +26,7 @@ from tests.e2e.backup_pages import (
 )
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.privileged.host import SimDisk
+from tests.services.friends.two_nodes import back_up, befriended
 from tests.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
@@ -97,6 +98,21 @@ def turn_off(page, destination):
     destination.get_by_role("button", name="Turn off").click()
     schedule(page)
     expect(destination).to_have_count(0)
+
+
+def change_the_passphrase(page, old):
+    press(page, "New passphrase")
+    page.get_by_label("Choose my own").check()
+    for label in ("Your passphrase", "Type it again"):
+        page.get_by_label(label).fill("password2026")
+    schedule(page)
+    expect(page.locator("dialog [role=alert]")).to_contain_text("easy to guess")
+    look(page, "backup-passphrase")
+    page.get_by_label("Choose my own").uncheck()
+    schedule(page)
+    new = read_and_confirm_the_sheet(page)
+    assert new != old
+    return new
 
 
 def damage_and_unplug(page, box, machine):
@@ -193,6 +209,7 @@ def old(browser, tmp_path_factory):
         expect(page.get_by_role("button", name="Back up now")).to_be_hidden()
         look(page, "backup-paused")
         press(page, "Resume")
+        passphrase = change_the_passphrase(page, passphrase)
         damage_and_unplug(page, box, machine)
         back_up_to_a_folder(page, directory / "plain")
         assert machine.disks["sdb"].mounted is not None
@@ -439,3 +456,42 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
         expect(guest.locator(".sheet")).to_contain_text("GLR1-", **SLOW)
         guest.keyboard.press("Escape")
         expect(guest.get_by_text("History: 2 backups")).to_be_visible(**SLOW)
+
+
+def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path):
+    with contextlib.ExitStack() as stack:
+        host, guest, passphrase, code = befriended(stack, tmp_path)
+        back_up(guest)
+        box, _ = stack.enter_context(running_box(tmp_path / "new"))
+        with opened(browser, java_script_enabled=False) as (page, _):
+            claim(page, box)
+            page.get_by_role("link", name="Restore from a backup").click()
+            page.get_by_role("radio", name="A friend’s box").check()
+            page.get_by_label("Recovery code").fill(code)
+            page.get_by_text("stolen or infected").click()
+            page.get_by_label("Choose from the earlier states").check()
+            press(page, "Next")
+            states = page.get_by_role("radio", name="Received")
+            expect(states).to_have_count(guest.cli("friend", "history", code).count("written"))
+            picture(page, "restore-states")
+            page.set_viewport_size({"width": 360, "height": 740})
+            picture(page, "restore-states-narrow")
+            states.nth(states.count() - 2).check()  # The oldest one has no generation.
+            press(page, "Next")
+            enter_passphrase(page, passphrase)
+            page.get_by_label("This is only a trial").check()
+            picture(page, "restore-trial")
+            restore_into(page, tmp_path / "data")
+            expect_restored(page)
+            expect(page.get_by_text("This node is a trial restore")).to_be_visible()
+        wait_for_node(box)
+        with opened(browser) as (page, _):
+            log_in(page, box, NEW_PASSWORD)
+            expect(page.get_by_role("link", name="Backups", exact=True)).to_be_visible()
+            page.goto(f"{box.url}/#/settings/backups")
+            expect(page.get_by_text("This node is a trial restore")).to_be_visible()
+            look(page, "backup-trial")
+            press(page, "Make it the real node")
+            schedule(page, NEW_PASSWORD)
+            expect(page.get_by_text("Restart this node")).to_be_visible()
+        host.stop()

@@ -27,6 +27,9 @@ CLUSTER_STATE_NAMES: Final = (*STATE_NAMES, FRIENDS_STATE, FORMER_MEMBERS_STATE)
 """What a restored cluster needs of one member's state to continue its backups."""
 SECRETS_NAME: Final = "backup-secrets.json"
 """The file in the metadata directory with the destinations' passphrases and credentials."""
+TRIAL_MARKER: Final = "trial-restore"
+"""A file in `metadata_dir` of a trial restore. Beside the original, it has three lines: the id of
+that node in hex, its metadata directory and its configuration file."""
 DESTINATIONS_MAX: Final = 8
 INTERVAL_SECONDS_DEFAULT: Final = 86_400
 INTERVAL_SECONDS_MIN: Final = 60

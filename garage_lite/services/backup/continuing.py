@@ -9,11 +9,11 @@ from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.health.backups import (
     FORMER_MEMBERS_STATE,
     SECRETS_NAME,
+    TRIAL_MARKER,
     BackupRecord,
     BackupSchedule,
 )
 from garage_lite.core.net.mesh.gossip import PEERS_STATE
-from garage_lite.node import TRIAL_MARKER
 from garage_lite.services.backup.destination import Plan
 from garage_lite.services.backup.history import ancestry_of
 from garage_lite.services.backup.opening import Repository

@@ -25,11 +25,10 @@ from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.config.secret_files import RPC_SECRET_BYTES
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
-from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME
+from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME, TRIAL_MARKER
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
 from garage_lite.core.store.keyring.key_file import decode_key_file
-from garage_lite.node import TRIAL_MARKER
 from garage_lite.services.backup.cluster_keys import restored_key_file
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed

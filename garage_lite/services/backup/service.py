@@ -20,6 +20,7 @@ from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowed
 from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_DEFAULT,
     IS_TRIAL,
+    TRIAL_MARKER,
     BackupRecord,
     BackupSchedule,
     Progress,
@@ -27,7 +28,7 @@ from garage_lite.core.health.backups import (
     TrialRestore,
 )
 from garage_lite.core.health.conditions import BackupObservation
-from garage_lite.node import TRIAL_MARKER, Node
+from garage_lite.node import Node
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.dispatcher import Dispatcher
 from garage_lite.services.backup.host import Host

@@ -52,10 +52,10 @@ from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.node import METALOG, refuse_unfinished_restore, trial_restore
+from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
 from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved, ancestry_of
-from garage_lite.services.backup.host import Host, InThread, threads
+from garage_lite.services.backup.host import Host, InThread, threads, trial_restore
 from garage_lite.services.backup.left_out import BucketChanges, choose, listed, own_buckets
 from garage_lite.services.backup.location import Ancestry, Claimant, Seen
 from garage_lite.services.backup.mounts import (
@@ -181,7 +181,7 @@ def claimant_of(
     members: Sequence[NodeId] = (),
 ) -> Claimant:
     """This blocks. Raises BackupFailed for a node that must write no backup."""
-    if (trial := trial_restore(host.files, config)) is TrialRestore.REQUESTED:
+    if (trial := trial_restore(host, config)) is TrialRestore.REQUESTED:
         raise BackupFailed(IS_TRIAL)
     return Claimant(
         Owner(key.node.hex(), store_id.hex()),

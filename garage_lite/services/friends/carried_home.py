@@ -9,16 +9,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
 from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.ports import OpenMode
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.text.coded import coded
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
@@ -26,6 +27,7 @@ from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT_BYTES_MAX
 from garage_lite.services.friends.hosting import GuestFiles, time_us
 
+_FILES: Final = LocalFiles()
 _LAST_FILES: Final = (KEY_FILE, ROOT_COPY, ROOT)
 _OWN_NAMES: Final = (*_LAST_FILES, PACKS, INDEXES)
 
@@ -148,8 +150,7 @@ async def prepare(files: GuestFiles, text: str, now_us: int, directories: Sequen
 
 def _create(folder: Path, size: int) -> int:
     """The parent must exist, because its disk may not be mounted otherwise."""
-    space = os.statvfs(folder if folder.exists() else folder.parent)
-    if space.f_bavail * space.f_frsize < size:
+    if _FILES.free_bytes(str(folder if folder.exists() else folder.parent)) < size:
         raise InvalidArgument(
             coded("friend.disk_small", "The disk has too little free space for this backup.")
         )
@@ -161,21 +162,13 @@ def _make_directory(path: Path) -> None:
     if not path.is_dir():
         path.mkdir()
         _share(path, 0o755)
-        _sync(path.parent)
+        _FILES.sync_directory(str(path.parent))
 
 
 def _share(path: Path, mode: int) -> None:
     """The files are encrypted, and another user on another machine must read them."""
     with contextlib.suppress(PermissionError):  # FAT and exFAT have no modes.
         path.chmod(mode)
-
-
-def _sync(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 async def _copy(job: Export, name: str, pieces: AsyncIterator[bytes]) -> None:
@@ -194,15 +187,15 @@ async def _copy(job: Export, name: str, pieces: AsyncIterator[bytes]) -> None:
     def finish() -> None:
         _share(temporary, 0o644)
         temporary.replace(path)
-        _sync(path.parent)
+        _FILES.sync_directory(str(path.parent))
 
     await asyncio.to_thread(begin)
-    file = await asyncio.to_thread(temporary.open, "xb")
+    file, offset = await asyncio.to_thread(_FILES.open, str(temporary), OpenMode.CREATE), 0
     try:
         async for piece in pieces:
-            await asyncio.to_thread(file.write, piece)
-        await asyncio.to_thread(file.flush)
-        await asyncio.to_thread(os.fsync, file.fileno())
+            await asyncio.to_thread(file.write_at, offset, [piece])
+            offset += len(piece)
+        await asyncio.to_thread(file.sync)
     finally:
         await asyncio.to_thread(file.close)
     await asyncio.to_thread(finish)

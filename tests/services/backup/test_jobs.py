@@ -15,8 +15,7 @@ from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from tests.services.backup.round_trip import first_block, simulated
-from tests.services.backup.test_remote import Client
-from tests.services.backup.test_schedule import (
+from tests.services.backup.schedules import (
     DAY,
     FRIEND,
     GENERATED,
@@ -27,6 +26,7 @@ from tests.services.backup.test_schedule import (
     run_all,
     serving,
 )
+from tests.services.backup.test_remote import Client
 from tests.services.backup.world import FOLDER, SimHost, content, ignore
 
 ONE = {"last": 1, "daily": 0, "weekly": 0, "monthly": 0}

@@ -8,9 +8,9 @@ import pytest
 
 from garage_lite.core.errors import CallerError, InvalidArgument
 from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions, TrialRestore
-from garage_lite.node import trial_restore
 from garage_lite.services.backup.continuing import scheduled_address
 from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.host import trial_restore
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase_change import change_without_node, visitor
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed
@@ -20,7 +20,7 @@ from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.secret_file import Secrets
 from tests.services.backup import world
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.test_schedule import (
+from tests.services.backup.schedules import (
     DAY,
     FRIEND,
     GENERATED,
@@ -278,7 +278,7 @@ async def test_a_copy_beside_the_original_starts_no_backup_by_itself(monkeypatch
         await run_all(service, FOLDER)
         assert host.contents(FOLDER) != before[0] and box.stored == before[1]
     config = host.config()
-    assert trial_restore(host.files, config) is TrialRestore.BESIDE
-    assert trial_restore(host.files, replace(config, source=CONFIG_FILE)) is None
+    assert trial_restore(host, config) is TrialRestore.BESIDE
+    assert trial_restore(host, replace(config, source=CONFIG_FILE)) is None
     host.files.rename("/node/meta", "/node/meta.old")
-    assert trial_restore(host.files, config) is None
+    assert trial_restore(host, config) is None

@@ -15,7 +15,7 @@ from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.export.source import ExportFailed
 from tests.core.store.world import Bytes
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.test_schedule import run_all, serving
+from tests.services.backup.schedules import run_all, serving
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
 
 OTHER = "/usb/other"

@@ -9,7 +9,7 @@ from garage_lite.core.health.backups import BackupRecord, GoodBackup, ScheduleOp
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.test_schedule import (
+from tests.services.backup.schedules import (
     DAY,
     MINUTE,
     fast_key_derivation,  # noqa: F401

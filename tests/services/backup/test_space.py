@@ -11,7 +11,7 @@ from garage_lite.services.backup.repository.backend import DestinationFull
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.sizes import space_factor
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.test_schedule import DAY, HOUR, run_all, serving
+from tests.services.backup.schedules import DAY, HOUR, run_all, serving
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 
 

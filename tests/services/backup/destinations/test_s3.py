@@ -9,7 +9,7 @@ from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.services.backup.opening import NoBackup, claim_repository, describe
-from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from garage_lite.services.transfer.client.backoff import Backoff
@@ -144,7 +144,10 @@ async def test_a_rolled_back_deleted_or_replaced_backup_needs_force(w):
         await w.backend.write(name, [old[name]])
     with pytest.raises(BackupFailed, match="rolled back"):
         await back_up(w.machine, SECOND, w.location, me)
-    for names, cause in (((ROOT, ROOT_COPY), "are missing"), (await contents(w), "is gone")):
+    for names, cause in (
+        ((ROOT, ROOT_COPY, KEY_FILE), "are missing"),
+        (await contents(w), "is gone"),
+    ):
         for name in names:
             await w.backend.remove(name)
         with pytest.raises(BackupFailed, match=cause):

@@ -53,22 +53,22 @@ const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carr
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
   ${isScheduled && there?.used === 0 && html`<${Notice} kind="bad">${t("friends.gone")}<//>`}
   ${there?.space > 0 && html`<${FriendOffer} destination=${addressOf(name)} space=${there.space} />`}
-  ${carried && html`<${CopyJob} kind="import" ...${carried} />`}
-  ${exported && html`<${CopyJob} kind="export" ...${exported} />`}
+  ${carried && html`<${CopyJob} isImport ...${carried} />`}
+  ${exported && html`<${CopyJob} ...${exported} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
     ${here && !here.lastRunAt && !carried?.isRunning && html`<button class="button small" onClick=${() => open(ImportDialog)}>${t("friends.import")}</button>`}
     ${here?.lastRunAt && !exported?.isRunning && html`<button class="button small" onClick=${() => open(ExportDialog)}>${t("friends.export")}</button>`}
     <button class="button small" onClick=${() => open(RemoveDialog)}>${t("friends.remove")}</button></div></article>`;
 
-const CopyJob = ({ kind, isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
-  status=${!isRunning && !error && t(`friends.${kind}ed`)}
-  progress=${isRunning && { label: t(`friends.${kind}`), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
+const CopyJob = ({ isImport, isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
+  status=${!isRunning && !error && t(isImport ? "friends.imported" : "friends.exported")}
+  progress=${isRunning && { label: t(isImport ? "friends.import" : "friends.export"), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
 
-const ImportDialog = (props) => html`<${CopyDialog} kind="import" path="/api/backup/carried" operation="ImportFriendBackup" ...${props} />`;
-const ExportDialog = (props) => html`<${CopyDialog} kind="export" path="/api/backup/carried-home" operation="ExportFriendBackup" ...${props} />`;
+const ImportDialog = (props) => html`<${CopyDialog} isImport path="/api/backup/carried" operation="ImportFriendBackup" ...${props} />`;
+const ExportDialog = (props) => html`<${CopyDialog} path="/api/backup/carried-home" operation="ExportFriendBackup" ...${props} />`;
 
 /** Copies a friend's backup from or to a disk or a folder. */
-function CopyDialog({ kind, path, operation, friend: { name }, close, next }) {
+function CopyDialog({ isImport, path, operation, friend: { name }, close, next }) {
   const result = useQuery(() => request("/api/backup/disks"), []);
   const [picked, setPicked] = useState(null);
   const volumes = (result.data?.volumes ?? []).filter((each) => !each.holdsData);
@@ -81,9 +81,9 @@ function CopyDialog({ kind, path, operation, friend: { name }, close, next }) {
   const choice = (id, title, text) => html`<label key=${id} class="choice">
     <input type="radio" name="place" checked=${id === volume} onChange=${() => setPicked(id)} />
     <span><strong>${title}</strong><span class="hint">${text}</span></span></label>`;
-  return html`<${FormDialog} title=${t(`friends.${kind}`)} action=${t(`friends.${kind}_start`)} close=${close} submit=${submit}>
-    <p class="hint">${t(`friends.${kind}_hint`, { name })}</p><${QueryResult} result=${result}>${() => null}<//>
-    <fieldset class="stack"><legend class="hidden-text">${t(`friends.${kind}_source`)}</legend>
+  return html`<${FormDialog} title=${t(isImport ? "friends.import" : "friends.export")} action=${t(isImport ? "friends.import_start" : "friends.export_start")} close=${close} submit=${submit}>
+    <p class="hint">${t(isImport ? "friends.import_hint" : "friends.export_hint", { name })}</p><${QueryResult} result=${result}>${() => null}<//>
+    <fieldset class="stack"><legend class="hidden-text">${t(isImport ? "friends.import_source" : "friends.export_source")}</legend>
       ${volumes.map((each) => choice(each.id, diskTitle(each), volumeFacts(each)))}
       ${choice("", t("storage.folder"), t("storage.elsewhere_hint"))}
       <div><button type="button" class="button small" onClick=${result.reload}>${t("restore.search")}</button></div></fieldset>
