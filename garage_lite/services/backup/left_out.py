@@ -77,7 +77,8 @@ def choose(
 ) -> dict[bytes, str]:
     """Change a choice. Return the name of each bucket that is now left out, by id.
     Deleted buckets are dropped. Raises InvalidArgument."""
-    more, fewer = ({_find(buckets, text) for text in texts} for texts in changes)
+    by_id = {each.id.hex(): each.id for each in buckets}
+    more, fewer = ({by_id.get(t) or _find(buckets, t) for t in texts} for texts in changes)
     if more & fewer:
         raise InvalidArgument("A bucket can't be both left out and included.")
     ids = {*before, *more} - fewer

@@ -113,6 +113,7 @@ class Rotation:
             except PassphraseRequired:
                 continue
             if len(tried) > 1 and secrets.passphrase is not None:
+                await remember_passphrase(known, address)  # It may just have been changed.
                 await known.secrets.set(address, secrets)
             return None if found is None else found.root
         return None

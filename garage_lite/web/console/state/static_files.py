@@ -36,13 +36,14 @@ _PANEL_SECTIONS: Final = """
     keys lifecycle limit line moving names nearby notify password preview quotas reach reclaim
     remove role sessions setup sharing staged targets tokens update website
 """
+_BACKUP_SETTINGS: Final = """
+    allow_same_disk before_adding empty failed folder format guide hint holds_data interval kept
+    last_in now off_hint place private same_disk set_up switch_off verif
+"""
 DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "applications.",
-    "backup.allow_same_disk",
-    "backup.hint",
-    "backup.private",
-    "backup.same_disk",
+    *(f"backup.{start}" for start in _BACKUP_SETTINGS.split()),
     "browser.",
     "cluster_key.",
     "ddns.",

@@ -55,7 +55,8 @@ function Destination({ entry, place, open, reload }) {
   const { destination, lastGood, lastError, lastVerification, isEncrypted } = entry;
   const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
-  const isIdle = !entry.rotation?.isAway && entry.state === "idle";
+  const isAway = entry.rotation?.isAway;
+  const isIdle = !isAway && entry.state === "idle";
   const hasBackup = Boolean(lastGood) || entry.generations > 0;
   const needsForce = lastError?.message.includes("--force");  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
@@ -81,8 +82,8 @@ function Destination({ entry, place, open, reload }) {
       ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
       ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
       <${AsyncButton} key="pause" class="button small" run=${start(entry.pausedAt ? "ResumeBackup" : "PauseBackup")}>${t(entry.pausedAt ? "destination.resume" : "destination.pause")}<//>
-      ${hasBackup && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
-      ${opener("sheet", t("sheet.title"))}${isEncrypted && opener("passphrase", t("sheet.change"))}${opener("buckets", t("plan.choose"))}${opener("settings", t("destination.change"))}${opener("off", t("destination.off"))}</div></article>`;
+      ${hasBackup && !isAway && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
+      ${opener("sheet", t("sheet.title"))}${isEncrypted && opener("passphrase", t("sheet.change"))}${!isAway && [opener("buckets", t("plan.choose")), opener("settings", t("destination.change"))]}${opener("off", t("destination.off"))}</div></article>`;
 }
 
 function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {

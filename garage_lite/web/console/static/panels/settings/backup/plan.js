@@ -21,7 +21,9 @@ export function useBuckets(destination, initial = {}) {
   const buckets = result.data?.buckets ?? [];
   const isIncluded = ({ id, isLeftOut }) => picked[id] ?? !isLeftOut;
   const size = buckets.filter(isIncluded).reduce((sum, each) => sum + each.bytes, 0);
-  const idsWith = (state) => Object.keys(picked).filter((id) => picked[id] === state);
+  // A new destination may hold a backup that left other buckets out, so all are named for it.
+  const named = buckets.filter(({ id }) => !destination || id in picked);
+  const idsWith = (state) => named.filter((each) => isIncluded(each) === state).map(({ id }) => id);
   const list = html`<${QueryResult} result=${result}>${() => html`<fieldset class="stack">
     <legend class="hidden-text">${t("plan.buckets")}</legend>
     ${buckets.map(
