@@ -21,7 +21,6 @@ from garage_lite.core.health.backups import (
 )
 from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
-from garage_lite.services.backup.rotation import with_disk
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.repair import VerifyLater
@@ -122,6 +121,8 @@ async def follow_command(known: Destinations, address: str) -> None:
 
 def with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
     """Record what a destination keeps, unless the owner has chosen something else meanwhile."""
+    from garage_lite.services.backup.rotation import with_disk
+
     if root.generations:
         record = with_disk(address, root, root.generations[0].summary.made_ms, record)
     record, found = record.changed(address, generations=len(root.generations)), record.find(address)

@@ -33,7 +33,6 @@ from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import DestinationFull, DestinationUnreachable
-from garage_lite.services.backup.rotation import Rotation
 from garage_lite.services.backup.time_left import Meter, amount_text
 
 log = logging.getLogger(__name__)
@@ -71,6 +70,8 @@ class Runner:
         changed: Callable[[], None],
     ) -> None:
         """`changed` is called when another job may have become able to start."""
+        from garage_lite.services.backup.rotation import Rotation
+
         self._known, self._source, self._changed = known, source, changed
         self.address = schedule.address
         self.active: Claim | None = None

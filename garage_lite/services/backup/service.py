@@ -37,7 +37,6 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.rotation import secret_keys
 from garage_lite.services.backup.runner import Runner
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
@@ -350,6 +349,8 @@ class BackupService(Destinations):
         await self._forget_secrets()
 
     async def _forget_secrets(self) -> None:
+        from garage_lite.services.backup.rotation import secret_keys
+
         """Also remove the caches of the destinations that are no longer scheduled."""
         await self.caches.keep_only([*self.addresses(), *self._changes])
         try:

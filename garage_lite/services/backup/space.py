@@ -19,7 +19,6 @@ from garage_lite.services.backup.opening import Repository
 from garage_lite.services.backup.repository.backend import DestinationFull
 from garage_lite.services.backup.repository.scratch import Scratch
 from garage_lite.services.backup.source import BackupSource, stored_size_in
-from garage_lite.services.friends.protocol import VAULT_DAYS
 from garage_lite.units import format_size
 
 SAMPLE_BLOCKS: Final = 128
@@ -44,7 +43,7 @@ async def require_space(source: BackupSource, repository: Repository, wanted_byt
 def _refusal(location: Location, needed: int, free: int) -> str:
     more = "free some space or use a larger disk." if location.is_folder else "raise its quota."
     if location.address.startswith(FRIEND):
-        more = f"ask your friend for more. Deleted files still count there for {VAULT_DAYS} days."
+        more = "ask your friend for more."
     return (
         f"{location.address} is full or too small: this run needs at least {format_size(needed)},"
         f" and {format_size(free)} are free there, so it has stopped before sending that. Leave"

@@ -8,12 +8,22 @@ import pytest
 
 from tests.clients.conftest import Site, boto_client
 from tests.process import REGION
-from tests.services.backup.machine import BUCKET, command
-from tests.services.friends.test_commands import machines  # noqa: F401
+from tests.services.backup.machine import BUCKET, Machine, command
 from tests.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
 PASSPHRASE = "tibo ramu kosa luni doga fimo lilo zuva"
+
+
+@pytest.fixture
+def host(tmp_path):
+    (tmp_path / "host").mkdir()
+    host = Machine(tmp_path / "host")
+    try:
+        host.set_up()
+        yield host
+    finally:
+        host.kill()
 
 
 def s3_of(machine):
@@ -62,8 +72,8 @@ def test_a_left_out_bucket_is_named_everywhere(machine):
     assert "left out" not in run(machine, "backup", "create", folder, "--include", "films")
 
 
-def test_the_space_at_a_friend_and_in_a_bucket_is_planned(machines):  # noqa: F811
-    host, guest = machines
+def test_the_space_at_a_friend_and_in_a_bucket_is_planned(host, machine):
+    guest = machine
     add_films(guest)
     invited = host.cli("friend", "invite", "anna", "--space", "4MB")
     assert "3.2 times" in invited
