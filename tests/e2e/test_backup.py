@@ -131,6 +131,7 @@ def damage_and_unplug(page, box, machine):
     expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
     press(page, "Verify the backup")
     expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
+    expect(page.get_by_text("The last check of the whole backup ended")).to_be_visible()
 
 
 def restore_the_deleted_file(page):

@@ -170,6 +170,7 @@ class Runner:
     async def _verify(self) -> None:
         """Request a verification, which a run needs after damage in unknown files."""
         self._requested.add(Kind.VERIFICATION)
+        await self._known.note_fields(self.address, full_check=None)  # It may have passed them.
         await self._known.note(self.with_requests)
 
     def _is_run_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:

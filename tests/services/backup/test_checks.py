@@ -16,7 +16,7 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import claim_repository, open_repository
 from garage_lite.services.backup.repair import Repair
 from garage_lite.services.backup.repository import keys, pack
-from garage_lite.services.backup.repository.backend import ROOT_COPY, BackupFailed
+from garage_lite.services.backup.repository.backend import ROOT_COPY, BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter
 from garage_lite.services.backup.suspects import FALSE_CLAIMS_MAX
 from garage_lite.services.backup.verify import verify
@@ -182,7 +182,7 @@ async def test_the_position_outlasts_the_cache_or_the_record(lost):
     assert friend.recorded.position > first.position and friend.recorded[:2] == first[:2]
 
 
-@pytest.mark.tier("medium")
+@pytest.mark.tier("slow")
 @simulated
 async def test_a_pass_finds_damage_in_each_kind_of_file_although_it_is_cached():
     for at in range(3):
@@ -313,6 +313,26 @@ async def test_a_lost_second_copy_is_damage_unless_an_older_release_made_none(ha
         await back_up(host := SimHost(), DATA[:1])
     found = await host.verify()
     assert found.damage.count == found.is_noted == has_two_copies and not found.advice
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_full_disk_gets_an_empty_note_which_only_another_cache_does_not_understand():
+    disk = await with_backup()
+    disk.flip(await disk.path_of(DATA[0]), 100)
+    disk.is_offsite, write = False, disk.write
+
+    async def write_only_empty_files(name, buffers):
+        if buffers:
+            raise DestinationFull("full")
+        await write(name, buffers)
+
+    disk.write = write_only_empty_files
+    assert (await disk.check(None)).is_noted and disk.stored[DAMAGE_FOUND] == b""
+    disk.write = write
+    assert not await disk.repair() and not disk.read_bytes
+    disk.stored[DAMAGE_FOUND] = b""
+    assert await disk.repair()
 
 
 @simulated

@@ -16,7 +16,7 @@ from garage_lite.services.backup.remote import SourceServer
 from garage_lite.services.backup.repository import keys, pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from tests.services.backup.repository.memory import Memory
-from tests.services.backup.round_trip import simulated
+from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.waiting import until_async
 
@@ -91,7 +91,7 @@ async def test_a_verification_continues_after_an_interruption(interruption):
         service.verify_now()
         await service.save_requests()
         await until_async(lambda: box.refusals, 60)
-        progress = service.progress_of(FRIEND)
+        progress = service.dispatcher.runner(FRIEND).progress
         assert 0 < progress.size < progress.total_size
         box.pack_reads.clear()
         if interruption == "pause":
@@ -112,6 +112,19 @@ async def test_a_verification_continues_after_an_interruption(interruption):
         assert found.objects == 1 + (interruption == "run")
         data = [name for name in files if box.pack_reads[name]]
         assert files[-1] in data and len(data) < len(files) - 1
+
+
+@simulated
+async def test_healing_reads_one_pack_and_lists_nothing():
+    box = Box()
+    async with serving(SimHost(), box) as node:
+        await first_backup(node)
+        box.files = None
+        box.pack_reads.clear()
+        await node.node.storage.blocks.store.files.delete(first_block(content(1, PACKS)))
+        node.node.workers.check_presence()
+        await until_async(lambda: node.node.workers.losses.tracker.last_recovery, 300)
+        assert await node.objects() == {"a": content(1, PACKS)} and box.pack_reads.total() == 1
 
 
 @simulated
