@@ -3,7 +3,7 @@
 The restore writes the node's configuration to RESTORED_NAME, which no node reads. Once the data is
 whole, `commit` adopts the old password, finishes the wizard, and renames that file to garage.toml.
 The appliance also calls `commit` when it starts. After a power cut at any moment, the restore has
-therefore either finished, or it can be run again.
+therefore either finished, or it continues by itself; see `restore_plan.py`.
 """
 
 from __future__ import annotations
@@ -12,9 +12,13 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
+from dataclasses import replace
 from typing import Final
 
 from garage_lite.appliance.backup_search import BackupSearch
+from garage_lite.appliance.data_locations import METADATA
+from garage_lite.appliance.restore_plan import load_plan, remove_plan, save_plan
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.core.disk.fs.atomic import read_whole
@@ -27,6 +31,8 @@ from garage_lite.node import RESTORE_MARKER
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused
 from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.location import Waiting
+from garage_lite.services.backup.repository.backend import DestinationUnreachable, ReadRefused
 from garage_lite.services.backup.settings import CONFIG_NAME
 from garage_lite.services.backup.time_left import Meter
 from garage_lite.system import SystemClock
@@ -43,6 +49,9 @@ from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 log = logging.getLogger(__name__)
 
 RESTORED_NAME: Final = f"{CONFIG_NAME}.restored"
+START_SECONDS: Final = 120
+"""After a reboot, the disks, the network and the clock may need this long."""
+RETRY_SECONDS: Final = 5
 
 
 def _now_s() -> float:
@@ -68,7 +77,10 @@ class BackupRestore:
         self._restored = f"{self._directory}/{RESTORED_NAME}"
         self._task: asyncio.Task[None] | None = None
         self._meter: Meter | None = None
+        self._looking: asyncio.Task[None] | None = None
+        self._can_cancel = False
         self.failure: RestoreFailure | None = None
+        self.waiting_for = ""
 
     @property
     def progress(self) -> Progress | None:
@@ -90,14 +102,43 @@ class BackupRestore:
         found = await history(decode_recovery(recovery_code), Host().entropy)
         return [(each.time_us, each.size is None) for each in found]
 
-    def start(self, plan: RestorePlan) -> None:
+    def start(self, plan: RestorePlan, *, is_continued: bool = False) -> None:
         if self.progress is None:
             self._meter, self.failure = Meter(Progress("verify")), None
-            self._task = asyncio.create_task(self._run(plan))
+            self._task = asyncio.create_task(self._run(plan, is_continued))
+
+    def continue_interrupted(self) -> None:
+        """Continue the restore that was running before this process, once its disk is there."""
+
+        async def look() -> None:
+            wizard = self._wizard
+            for _ in range(START_SECONDS // RETRY_SECONDS):
+                is_wanted = wizard.state is WizardState.CLAIMED and wizard.drafts.get("started")
+                if not is_wanted or self._task or not (saved := wizard.drafts.get("backup")):
+                    return
+                into, backup = wizard.drafts.get("into", ""), FoundBackup(**json.loads(saved))
+                if plan := await asyncio.to_thread(load_plan, self._files, into, backup):
+                    log.info("The interrupted restore into %s continues", into)
+                    return self.start(plan, is_continued=True)
+                await asyncio.sleep(RETRY_SECONDS)
+
+        self._looking = asyncio.create_task(look())
+
+    async def cancel(self) -> None:
+        if self._can_cancel:
+            self._can_cancel = False
+            await self.stop()
+            await self._wizard.save_drafts(started="", stopped="yes")
+            await self._remove_plan(self._wizard.drafts.get("into", ""))
 
     async def stop(self) -> None:
-        if self._task is not None:
-            await cancel_and_wait(self._task)
+        await cancel_and_wait(self._looking, self._task)
+
+    async def _remove_plan(self, into: str) -> None:
+        try:
+            await asyncio.to_thread(remove_plan, self._files, f"{into}/{METADATA}")
+        except OSError as error:
+            log.error("The plan of the restore in %s can't be removed: %s", into, error)
 
     def discard(self) -> None:
         """Forget an unfinished restore. This blocks. Raises OSError."""
@@ -105,12 +146,12 @@ class BackupRestore:
             self._files.remove(self._restored)
             self._files.sync_directory(self._directory)
 
-    async def _run(self, plan: RestorePlan) -> None:
+    async def _run(self, plan: RestorePlan, is_continued: bool) -> None:
         from garage_lite.services.backup.restore import DataMissing
 
         try:
             if not await self.commit():
-                await self._restore(plan)
+                await self._keep_trying(plan, is_continued)
                 if not await self.commit():
                     raise DataDirError(f"{plan.into} is gone. Was its disk unplugged?")
             await self._start_node()
@@ -127,13 +168,49 @@ class BackupRestore:
             self._meter = None
         if self.failure is not None:
             log.error("The restore failed: %s", self.failure.message)
+            await self._remove_plan(plan.into)
+
+    def _note_waiting(self, cause: str) -> None:
+        if cause and not self.waiting_for:
+            log.warning("The restore is waiting: %s", cause)
+        self.waiting_for = cause
+
+    async def _keep_trying(self, plan: RestorePlan, is_continued: bool) -> None:
+        """A restore that continues also waits for a destination that it has not reached yet."""
+        from garage_lite.services.backup.restore import DataMissing
+
+        started_s, self._can_cancel = _now_s(), True
+        try:
+            while True:
+                try:
+                    return await self._restore(plan)
+                except DataMissing:
+                    raise
+                except (GarageLiteError, Refused) as error:
+                    is_outage = type(error) in (DestinationUnreachable, ReadRefused)
+                    if not is_continued or not (is_outage or _now_s() - started_s < START_SECONDS):
+                        raise
+                    self._note_waiting(error.message)
+                await asyncio.sleep(RETRY_SECONDS)
+        finally:
+            self._can_cancel, self.waiting_for = False, ""
+
+    async def _save_plan(self, plan: RestorePlan) -> None:
+        try:
+            await asyncio.to_thread(save_plan, self._files, plan)
+        except OSError as error:
+            log.error("The restore will not continue by itself after a reboot: %s", error)
 
     async def _restore(self, plan: RestorePlan) -> None:
         from garage_lite.services.backup.destination import Destination
         from garage_lite.services.backup.restore import restore
 
+        saving: list[asyncio.Task[None]] = []
+
         def report(progress: Progress) -> None:
             assert self._meter is not None
+            if progress.phase == "restore" and not saving:  # The directory is now the restore's.
+                saving.append(asyncio.create_task(self._save_plan(plan)))
             self._meter.update(progress, _now_s())
 
         if await asyncio.to_thread(self._files.exists, f"{self._directory}/{CONFIG_NAME}"):
@@ -143,11 +220,16 @@ class BackupRestore:
         destination = Destination(
             self._restored, plan.into, addresses=self._addresses, is_trial=plan.is_trial
         )
-        async with self._search.located(backup, plan.access) as location:
+        async with self._search.located(backup, plan.access) as location, AsyncExitStack() as stack:
+            stack.push_async_callback(lambda: asyncio.gather(*saving))
+            self._note_waiting("")
+            if not backup.volume:  # Such a disk is not mounted again when it returns.
+                location = replace(location, waiting=Waiting(self._note_waiting))
             done = await restore(
                 Host(), location, destination, report, partial=plan.partial, at_ms=backup.made_ms
             )
-        if done.missing_blocks or not done.generation.is_complete:
+        self._can_cancel = False
+        if not done.is_complete:
             await self._wizard.save_drafts(incomplete="yes")
         if backup.volume and backup.path.startswith(f"/{BACKUPS}/"):
             try:  # The restored node's schedule names this disk.
@@ -173,6 +255,7 @@ class BackupRestore:
                 await self._account.restore_password(password)
                 await self._wizard.save_drafts(old_password="yes")
             await self._wizard.advance(WizardEvent.RESTORED)
+        await asyncio.to_thread(remove_plan, self._files, metadata_dir)
         await asyncio.to_thread(self._install, account)
         return True
 

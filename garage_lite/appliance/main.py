@@ -195,6 +195,7 @@ async def _serve(
         await appliance.remounts.start_requested()
         await appliance.jobs.start_requested()
         await appliance.resume()
+        appliance.restorer.continue_interrupted()
         notify_launcher(appliance.failure)
         notifier.started(appliance.failure)
         await stop.enter_async_context(in_background(appliance.disk_watch.run()))

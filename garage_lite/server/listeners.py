@@ -38,6 +38,7 @@ from garage_lite.server.smart import watch_smart
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
+from garage_lite.services.backup.file_operations import continue_restores
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
@@ -148,9 +149,9 @@ async def open_listeners(
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:
             await https.get()
-        await stop.enter_async_context(imports)
-        await stop.enter_async_context(dynamic_dns)
-        await stop.enter_async_context(auto_update)
+        for service in (imports, dynamic_dns, auto_update):
+            await stop.enter_async_context(service)
+        await continue_restores(admin)
         _start_port_mapping(stop, admin)
         await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import os
+import urllib.error
+import urllib.request
 
 from playwright.sync_api import expect
 
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import PASSWORD
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
+from tests.waiting import until
 
+NEW_PASSWORD = "another long passphrase"
 SLOW = {"timeout": 60_000}
 
 
@@ -59,3 +63,46 @@ def read_and_confirm_the_sheet(page):
     press(page, "Confirm")
     expect(page.get_by_text("You have not confirmed")).to_be_hidden()
     return passphrase
+
+
+def claim(page, box):
+    page.goto(f"{box.url}/setup")
+    page.locator("[name=code]").fill(box.setup_code())
+    page.locator("[name=password]").fill(NEW_PASSWORD)
+    page.locator("main form .button.primary").click()
+    expect(page).to_have_url(f"{box.url}/setup/storage")
+
+
+def look(page, name):
+    check_accessible(page)
+    page.set_viewport_size({"width": 360, "height": 740})
+    check_fits(page)
+    picture(page, name)
+    page.set_viewport_size({"width": 1280, "height": 900})
+
+
+def enter_passphrase(page, passphrase):
+    page.get_by_label("Passphrase", exact=True).fill(passphrase)
+    press(page, "Next")
+
+
+def expect_restored(page):
+    expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+
+
+def restore_into(page, folder):
+    page.get_by_role("radio", name="Another folder").check()
+    page.locator("[name=folder]").fill(str(folder))
+    press(page, "Restore")
+
+
+def wait_for_node(box):
+    def is_healthy():
+        try:
+            with urllib.request.urlopen(f"http://127.0.0.1:{box.console_port}/health", timeout=60):
+                return True
+        except urllib.error.HTTPError as error:
+            error.close()
+            return False
+
+    until(is_healthy, log=box.log_tail)

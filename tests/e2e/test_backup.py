@@ -7,8 +7,6 @@ import json
 import random
 import re
 import shutil
-import urllib.error
-import urllib.request
 from types import SimpleNamespace
 
 import pytest
@@ -16,46 +14,27 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import (
+    NEW_PASSWORD,
     SLOW,
+    claim,
+    enter_passphrase,
+    expect_restored,
     log_in,
+    look,
     press,
     read_and_confirm_the_sheet,
+    restore_into,
     running_box,
     schedule,
     usb_disk,
+    wait_for_node,
 )
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import PASSWORD, opened, picture
 from tests.privileged.host import SimDisk
 from tests.services.friends.two_nodes import back_up, befriended
 from tests.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
-NEW_PASSWORD = "another long passphrase"
-
-
-def claim(page, box):
-    page.goto(f"{box.url}/setup")
-    page.locator("[name=code]").fill(box.setup_code())
-    page.locator("[name=password]").fill(NEW_PASSWORD)
-    page.locator("main form .button.primary").click()
-    expect(page).to_have_url(f"{box.url}/setup/storage")
-
-
-def look(page, name):
-    check_accessible(page)
-    page.set_viewport_size({"width": 360, "height": 740})
-    check_fits(page)
-    picture(page, name)
-    page.set_viewport_size({"width": 1280, "height": 900})
-
-
-def enter_passphrase(page, passphrase):
-    page.get_by_label("Passphrase", exact=True).fill(passphrase)
-    press(page, "Next")
-
-
-def expect_restored(page):
-    expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
 
 
 def largest_pack(folder):
@@ -69,24 +48,6 @@ def store(box):
         s3.create_bucket(Bucket="photos")
         s3.put_object(Bucket="photos", Key="cat", Body=CONTENT)
     return key
-
-
-def restore_into(page, folder):
-    page.get_by_role("radio", name="Another folder").check()
-    page.locator("[name=folder]").fill(str(folder))
-    press(page, "Restore")
-
-
-def wait_for_node(box):
-    def is_healthy():
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{box.console_port}/health", timeout=60):
-                return True
-        except urllib.error.HTTPError as error:
-            error.close()
-            return False
-
-    until(is_healthy, log=box.log_tail)
 
 
 def download(box, key):

@@ -3,17 +3,26 @@ node."""
 
 from __future__ import annotations
 
+import sys
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from garage_lite.cli.local.backup_location import address_of, time_ms
 from garage_lite.cli.remote.bucket_restore import check_outcome, print_tallies, wait_for_job
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
+from garage_lite.cli.shell.terminal import print_warning
+from garage_lite.core.health.backups import Progress
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
+from garage_lite.services.backup.time_left import amount_text
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
+
+_PENDING: Final = (
+    "The node is still reading the backup. If it must rebuild its cache, that can take minutes."
+    " Waiting."
+)
 
 
 def _generation(context: Context) -> dict[str, Any]:
@@ -22,10 +31,25 @@ def _generation(context: Context) -> dict[str, Any]:
     return {"destination": address_of(context.values["dest"]), "to": to}
 
 
+async def _listing(api: Api, request: dict[str, Any]) -> Any:
+    """Call BrowseBackup, and wait for as long as the node reads the backup."""
+    try:
+        found = await api.call("BrowseBackup", {**request, "poll": True}, named=False)
+    except CommandFailed as error:
+        if "unknown fields: poll" not in str(error):
+            raise
+        return await api.call("BrowseBackup", request, named=False)  # an earlier release
+    if found.get("isPending"):
+        print(_PENDING, file=sys.stderr, flush=True)
+    while found.get("isPending"):
+        found = await api.call("BrowseBackup", {**request, "poll": True}, named=False)
+    return found
+
+
 async def browse(context: Context, api: Api) -> None:
     bucket, prefix = context.values["bucket"], context.values["prefix"]
     request = {**_generation(context), "bucket": bucket, "prefix": prefix}
-    found = await api.call("BrowseBackup", request, named=False)
+    found = await _listing(api, request)
     print(f"Generation of {format_time(found['madeAt'])}")
     if bucket is None:
         listed = sorted(
@@ -35,16 +59,28 @@ async def browse(context: Context, api: Api) -> None:
         print_table([("Bucket", "ID"), *listed])
         return
     request["to"] = found["madeAt"]  # in case a run adds a generation
+    damage, not_sent = dict[str, None](), 0
     while True:
         rows: list[Row] = [("", "", name) for name in found["folders"]]
         rows += [
             (format_time(each["lastModified"]), format_size(each["size"]), each["key"])
             for each in found["objects"]
+            if each.get("isSent", True)
         ]
         print_table(rows)
+        not_sent += sum(not each.get("isSent", True) for each in found["objects"])
+        damage |= dict.fromkeys(found.get("damage", ()))
         if (token := found["continuationToken"]) is None:
-            return
-        found = await api.call("BrowseBackup", {**request, "continuationToken": token}, named=False)
+            break
+        found = await _listing(api, {**request, "continuationToken": token})
+    sys.stdout.flush()
+    if not_sent:
+        objects = format_count(not_sent, "more object")
+        print_warning(f"The first backup has not finished, and has not sent {objects} here yet.")
+    for text in damage:
+        print_warning(printable(text))
+    if damage:
+        raise CommandFailed("The backup is damaged, so the list is incomplete.")
 
 
 async def restore_files(context: Context, api: Api) -> None:
@@ -53,7 +89,7 @@ async def restore_files(context: Context, api: Api) -> None:
         raise CommandFailed("Give either --key or --prefix, or neither for the whole bucket.")
     request = {**_generation(context), "bucket": values["bucket"]}
     # This fails for a wrong name, before a bucket is created.
-    found = await api.call("BrowseBackup", request, named=False)
+    found = await _listing(api, request)
     name = values["into"] or values["bucket"]
     target = await _target_bucket(api, name, None if values["into"] else found["bucketId"])
     print(
@@ -66,15 +102,32 @@ async def restore_files(context: Context, api: Api) -> None:
         api,
         "ListBackupRestores",
         job,
-        lambda job: f"{format_count(job['examined'], 'object')} examined",
+        _progress_text,
+        logged=True,
+        unreachable="{}. The node continues the restore when it is running.",
         cancel=partial(api.call, "CancelBackupRestore", {"bucketId": target, "id": job["id"]}),
         interrupted="\nThe job was stopped. Run the command again to finish it.",
     )
     tallies = [("Restored", job["restored"]), ("Different here, and kept", job["kept"])]
-    print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], "Not restored")
+    more: list[Row] = [("Unchanged:", str(job["unchanged"]))]
+    if not_sent := job.get("notSent", {}).get("objects", 0):
+        more.append(("Not sent yet by the first backup:", str(not_sent)))
+    print_tallies(job | {"failed": job["failed"] - not_sent}, tallies, more, "Not restored")
+    if job.get("namesFile"):
+        print(printable(f"\nOn the node, {job['namesFile']} names all that was skipped."))
     if job["kept"]["objects"]:
         print("\nTo replace the objects that were kept, add --overwrite.")
     check_outcome(job, "object", "restored")
+
+
+def _progress_text(job: dict[str, Any]) -> str:
+    if job.get("isPaused"):
+        return "Paused. `garage-lite backup resume` continues it."
+    if job.get("waitingFor"):
+        return f"Waiting, and trying again: {job['waitingFor']}"
+    sizes = job.get("bytes", 0), job.get("totalBytes", 0), job.get("secondsLeft")
+    amount = amount_text(Progress("restore", 0, 0, *sizes))
+    return ", ".join(filter(None, (f"{format_count(job['examined'], 'object')} examined", amount)))
 
 
 async def _target_bucket(api: Api, name: str, saved_id: str | None) -> str:

@@ -1,7 +1,7 @@
 """What the jobs that an owner runs over one bucket's versions share: reports, retries and limits.
 
-Reports survive a restart, except those of previews. A job is not resumed. Each leaves alone what is
-already done, so an interrupted job is finished by starting it again.
+Reports survive a restart, except those of previews. Each job leaves alone what is already done, so
+an interrupted one is finished by starting it again. One that saves a position can be continued.
 """
 
 from __future__ import annotations
@@ -42,6 +42,8 @@ EXAMPLES_MAX: Final = 10
 FAILURES_MAX: Final = 100
 """Maximum failed keys that a report names. All are counted."""
 RETRY_SECONDS: Final = 2.0
+POSITION: Final = "position"
+"""The key in a saved report's request, where earlier releases ignore it."""
 _INTERRUPTED: Final = (
     "The job was interrupted when the node stopped, and its last changes may not be counted. Run it"
     " again to finish it."
@@ -93,6 +95,10 @@ class BucketReport:
     writers: dict[str, KeyTally] = field(default_factory=dict)
     """All writes in a purge's period by access key, or "", including those that it leaves alone."""
 
+    @property
+    def can_continue(self) -> bool:
+        return self.error == _INTERRUPTED and POSITION in self.request
+
     def add_failure(self, key: bytes, reason: str) -> None:
         self.failed += 1
         if len(self.failures) < FAILURES_MAX:
@@ -124,6 +130,8 @@ class BucketJob(ABC):
     log: logging.Logger
     busy_message: str
     """Why another job can't change the bucket while this one does."""
+    is_cooperative = True
+    """See `Job`."""
     job: Job
     """Set when the job starts."""
 
@@ -134,6 +142,7 @@ class BucketJob(ABC):
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
         self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
         self.bucket, self.is_preview, self._services = bucket, preview, services
+        self.saved: dict[str, Any] | None = None
 
     @abstractmethod
     async def run(self) -> None:
@@ -145,6 +154,20 @@ class BucketJob(ABC):
 
     @abstractmethod
     def progress(self) -> str: ...
+
+    def saved_position(self) -> dict[str, Any] | None:
+        """Return what the job needs to continue after a restart, if it can."""
+        return None
+
+    def document(self) -> dict[str, Any]:
+        if (position := self.saved_position()) is not None:
+            self.report.request[POSITION] = position
+        return asdict(self.report)
+
+    def take_over(self, report: BucketReport) -> None:
+        """Continue the report of an interrupted job. Call this before the job starts."""
+        self.name = self.name.replace(self.report.id, report.id)
+        self.report = report
 
     def _tally(self, action: str) -> KeyTally:
         return self.report.tallies.setdefault(action, KeyTally())
@@ -186,9 +209,13 @@ class BucketJobs:
         self._reports.sort(key=lambda report: report.started_ms)
         return self
 
-    def of(self, bucket: BucketId, kind: str) -> list[BucketReport]:
-        """Return the reports of a bucket's jobs of one kind, newest first."""
-        return [r for r in reversed(self._reports) if (r.bucket_id, r.kind) == (bucket.hex(), kind)]
+    def of(self, bucket: BucketId | None, kind: str) -> list[BucketReport]:
+        """Return the reports of one kind of a bucket's jobs, or of all, newest first."""
+        reports = (each for each in reversed(self._reports) if each.kind == kind)
+        return [each for each in reports if bucket is None or each.bucket_id == bucket.hex()]
+
+    def running(self, report: BucketReport) -> BucketJob | None:
+        return self._running.get(report.id)
 
     def cancel(self, report: BucketReport) -> None:
         """Stop after the keys that are being written."""
@@ -202,12 +229,15 @@ class BucketJobs:
         """
         report = new.report
         for other in (each for each in self._running.values() if each.bucket == new.bucket):
-            if (other.report.request, other.is_preview) == (report.request, new.is_preview):
+            asked = [each.request | {POSITION: None} for each in (other.report, report)]
+            if asked[0] == asked[1] and other.is_preview == new.is_preview:
                 return other.report
             if not (new.is_preview or other.is_preview):
                 raise OperationAborted(other.busy_message)
         if len(self._running) >= RUNNING_MAX:
             raise TooBusy(f"{RUNNING_MAX} restores or previews are running on this node already.")
+        self._reports = [each for each in self._reports if each is not report]
+        report.state, report.error = JobState.RUNNING, None
         while len(self._reports) >= JOBS_MAX:
             ended = (each for each in self._reports if each.id not in self._running)
             self._reports.remove(oldest := min(ended, key=lambda each: not each.is_preview))
@@ -217,14 +247,20 @@ class BucketJobs:
             partial(self._run, new),
             partial(self._finish, new),
             progress=new.progress,
-            save=None if new.is_preview else lambda: self._files.save(report.id, asdict(report)),
-            is_cooperative=True,
+            save=None if new.is_preview else partial(self._save, new),
+            is_cooperative=new.is_cooperative,
             stays_listed=True,
         )
         self._reports.append(report)
         self._running[report.id] = new
         self._runner.start_job(new.job)
         return report
+
+    async def _save(self, running: BucketJob) -> None:
+        """A job that waits writes nothing, so that the disk can sleep."""
+        if (document := running.document()) != running.saved:
+            await self._files.save(running.report.id, document)
+            running.saved = document
 
     async def _run(self, running: BucketJob) -> None:
         with contextlib.suppress(OSError):  # A later start finds the file, and displaces it again.
@@ -236,12 +272,12 @@ class BucketJobs:
             running.job.failure = f"{format_count(failed, 'object')} failed."
 
     async def _finish(self, ended: BucketJob, state: JobState, error: str | None) -> None:
-        report = ended.report
+        report, document = ended.report, ended.document()
         try:
             if not report.is_preview:
                 summary, outcome = ended.summary(), error or state
                 ended.log.info("%s: %s, %d failed: %s", ended.name, summary, report.failed, outcome)
-                await self._files.save(report.id, asdict(report) | {"state": state, "error": error})
+                await self._files.save(report.id, document | {"state": state, "error": error})
         except OSError:
             # The earlier checkpoint would be taken for an interrupted job.
             await self._files.remove(report.id)

@@ -31,7 +31,6 @@ from garage_lite.services.backup.repository.tables import Chunk, Row
 from garage_lite.services.backup.salvage import (
     LostRows,
     chunks_between,
-    is_checkpoint,
     readable_chunk,
 )
 from garage_lite.services.export.exporter import in_thread
@@ -87,7 +86,7 @@ async def list_folder(
         cursor = _ChunkCursor(repository.blobs, rows.chunks(Table.OBJECT), end)
         await _fill(page, cursor.first_row, prefix, start)
         page.damage = [text for e in cursor.lost if (text := e.describe_objects(page.bucket))]
-        if is_checkpoint(generation):
+        if generation.is_checkpoint:
             await _find_not_sent(repository, generation, rows, page)
     return page
 

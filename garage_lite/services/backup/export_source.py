@@ -37,7 +37,6 @@ from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.scratch import open_scratch
 from garage_lite.services.backup.repository.tables import read_manifest
-from garage_lite.services.backup.salvage import is_checkpoint
 from garage_lite.services.backup.settings import saved_files
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, StoredSource, find_bucket
@@ -65,7 +64,7 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         listed: bytes,
     ) -> None:
         super().__init__(rows, bucket, keys, listed)
-        self._repository, self._is_checkpoint = repository, is_checkpoint(generation)
+        self._repository, self._is_checkpoint = repository, generation.is_checkpoint
         self._fetched: dict[bytes, bytes] = {}
         self._readers = 0
         self._lost = rows.lost if isinstance(rows, CopiedRows) else []
@@ -210,7 +209,7 @@ async def backup_source(
         facts = source.bucket
         if facts.settings is not None and is_guest_bucket(facts.settings):
             raise ExportFailed(f"{name} holds a friend's backup, which backups leave out.")
-        if is_checkpoint(generation):
+        if generation.is_checkpoint:
             await repository.blobs.confirm_index()
             facts.warnings.append(UNFINISHED)
         else:

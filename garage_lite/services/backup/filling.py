@@ -190,7 +190,8 @@ class Filling:
 
     def _progress(self) -> None:
         total = max(self._done, self._generation.summary.blocks)
-        self._report(Progress("restore", self._done, total, self._size))
+        total_size = max(self._size, self._generation.block_bytes)
+        self._report(Progress("restore", self._done, total, self._size, total_size))
 
     # --- rows
 

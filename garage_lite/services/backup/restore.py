@@ -16,7 +16,7 @@ import contextlib
 import json
 import shlex
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from blake3 import blake3
@@ -117,6 +117,9 @@ async def restore(
         generation = choose(
             repository.root, at_ms=at_ms, last_complete=last_complete, partial=partial
         )
+        if generation.is_checkpoint:  # Its size includes what was still to be sent.
+            ((sent,),) = await repository.blobs.scratch.query("SELECT total(length) FROM blobs")
+            generation = replace(generation, block_bytes=min(generation.block_bytes, int(sent)))
         try:
             settings = await settings_of(repository, generation)
             if generation.members:

@@ -19,7 +19,6 @@ from garage_lite.core.model import rowkeys
 from garage_lite.core.model.rowkeys import Table, after_prefix, table_of
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs, read_ahead
-from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.tables import Chunk, Row, read_chunk
 from garage_lite.services.export.paths import key_text
 
@@ -41,11 +40,6 @@ _CONTENTS: Final[dict[int, str]] = {
     Table.NODE: "The node's own state, such as its backup schedule, is lost",
     Table.NOTIFICATION: "Some queued notifications are lost",
 }
-
-
-def is_checkpoint(generation: Generation) -> bool:
-    """Return whether it has all rows of an unfinished first backup, but not all of its data."""
-    return bool(generation.history.get("checkpoint"))
 
 
 class LostRows(NamedTuple):

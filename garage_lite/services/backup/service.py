@@ -35,6 +35,7 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.jobs import Report
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
+from garage_lite.services.backup.pending_listings import PendingListings
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.runner import Runner
@@ -69,12 +70,16 @@ class BackupService(Destinations):
         self.dispatcher = Dispatcher(self, self._node_source)
         self._changes: dict[str, asyncio.Event] = {}
         """By address. The event is set when the change of that destination has ended."""
+        self.listings = PendingListings()
 
     async def run_schedule(self) -> None:
         """Run the backups that are due, until cancelled."""
         # A crash leaves snapshots.
         await asyncio.to_thread(discard_snapshot, self.host, self.node.config.metadata_dir)
-        await self.dispatcher.run()
+        try:
+            await self.dispatcher.run()
+        finally:
+            await self.listings.stop()
 
     # --- the state
 
@@ -394,7 +399,10 @@ class BackupService(Destinations):
 
         def change(record: BackupRecord) -> BackupRecord:
             for each in record.destinations:
-                if each.address in chosen and (each.paused_ms is not None) != is_paused:
+                # A restore that began during a pause is stopped only by a later one.
+                is_restoring = self.dispatcher.restore_progress(each.address) is not None
+                is_new = is_restoring or (each.paused_ms is not None) != is_paused
+                if each.address in chosen and is_new:
                     record = record.changed(each.address, paused_ms=paused_ms)
             return record
 

@@ -29,7 +29,7 @@ from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.tables import Row, read_manifest
 from garage_lite.services.backup.restore_report import RestoreReport
-from garage_lite.services.backup.salvage import LostRows, is_checkpoint, readable_chunks
+from garage_lite.services.backup.salvage import LostRows, readable_chunks
 from garage_lite.services.export.paths import key_text
 
 _FIRST: Final = (*CATALOG_TABLES, Table.OBJECT, Table.UPLOAD, Table.PART, Table.PART_LIST)
@@ -105,7 +105,7 @@ async def survey(blobs: Blobs, generation: Generation) -> Survey:
                 try:
                     if table in (Table.BUCKET, Table.ALIAS):
                         found.learn(rows)
-                    elif not is_checkpoint(generation):
+                    elif not generation.is_checkpoint:
                         await blobs.need(await blobs.run(list, blobs_of(rows)))
                     elif table in _BY_ID:
                         await blobs.scratch.run(note_unsent, rows)

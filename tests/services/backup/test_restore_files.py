@@ -18,7 +18,7 @@ from garage_lite.services.backup.repository import tables
 from tests.services.backup.machine import BUCKET, examples
 from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.varied_data import FILES, doctor, put, read, write_varied
+from tests.services.backup.varied_data import FILES, doctor, objects_in, put, read, write_varied
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
 from tests.waiting import until, until_async
 
@@ -43,11 +43,6 @@ async def restore_files(running, target, prefix="", *, is_one_key=False, overwri
     report = jobs.start(job)
     await until_async(lambda: report.state is not JobState.RUNNING, 60)
     return report
-
-
-async def objects_in(node, name):
-    entries = (await node.listing.objects((await node.catalog.find(name)).id)).entries
-    return {each.key.decode(): await read(node, name, each.key.decode()) for each in entries}
 
 
 @simulated

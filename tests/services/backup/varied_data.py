@@ -147,3 +147,8 @@ def rows_of(node, *tables):
 
 def derived_rows(node):
     return rows_of(node, Table.COUNTER, Table.K2V_COUNTER, Table.DEEP_VERSION)
+
+
+async def objects_in(node, name):
+    entries = (await node.listing.objects((await node.catalog.find(name)).id)).entries
+    return {each.key.decode(): await read(node, name, each.key.decode()) for each in entries}

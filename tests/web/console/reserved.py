@@ -53,7 +53,8 @@ ADMIN_ROUTES = """
     POST:/maintenance/cancel POST:/maintenance/move POST:/maintenance/repair POST:/setup/again
     POST:/setup/backup POST:/setup/backup/cancel POST:/setup/backup/generation
     POST:/setup/backup/passphrase POST:/setup/bucket POST:/setup/cluster POST:/setup/finish
-    POST:/setup/place POST:/setup/restore POST:/setup/retry POST:/setup/storage POST:/setup/test
+    POST:/setup/place POST:/setup/restore POST:/setup/restoring POST:/setup/retry
+    POST:/setup/storage POST:/setup/test
     PUT:/api/update
 """
 PUBLIC_ROUTES = """

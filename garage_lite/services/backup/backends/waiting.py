@@ -31,6 +31,12 @@ _UNREADABLE_MAX: Final = 256
 Pause = Callable[[DestinationUnreachable], float]
 
 
+def another_backup(address: str) -> DestinationUnreachable:
+    return DestinationUnreachable(
+        f"{address} now holds another backup. Connect the disk that was there before."
+    )
+
+
 class WaitingBackend(Forwarding):
     """Reads and listings wait through outages. Writes are not repeated."""
 
@@ -113,9 +119,7 @@ class WaitingBackend(Forwarding):
         """Another disk of a rotation lacks the files, which are not lost for that."""
         is_known = bool(self._readable.keys() - {name})
         if not self.is_offsite and is_known and not await self._reads_other(name):
-            raise DestinationUnreachable(
-                f"{self.address} now holds another backup. Connect the disk that was there before."
-            )
+            raise another_backup(self.address)
 
     async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
         """After an outage, the listing starts again, so a file may come more than once."""

@@ -104,7 +104,7 @@ class FoundBackup:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class BackupAccess:
-    """The secrets that open a backup. The wizard keeps them only in memory."""
+    """The secrets that open a backup. They are in memory, and with a restore that has begun."""
 
     passphrase: str | None = None
     credentials: tuple[str, str] | None = None
@@ -146,6 +146,8 @@ class Restorer(Protocol):
     """Finds backups, and restores one as this machine's node."""
 
     failure: RestoreFailure | None
+    waiting_for: str
+    """The outage that the running restore is waiting through, or ""."""
 
     @property
     def progress(self) -> Progress | None:
@@ -173,6 +175,10 @@ class Restorer(Protocol):
     def start(self, plan: RestorePlan) -> None:
         """Restore in the background unless a restore is running, then finish the wizard and start
         the node."""
+        ...
+
+    async def cancel(self) -> None:
+        """Stop a restore that is still copying. Starting it again continues it. Raises OSError."""
         ...
 
 

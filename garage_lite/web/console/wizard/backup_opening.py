@@ -94,7 +94,7 @@ async def proceed(
 
 async def _accept(ctx: RequestContext, generation: FoundBackup) -> web.StreamResponse:
     text = json.dumps(asdict(generation), ensure_ascii=False)
-    await ctx.progress.save_drafts(backup=text, started="")
+    await ctx.progress.save_drafts(backup=text, started="", stopped="")
     ctx.machine.restorer.failure = None
     return see_other(RESTORE_PAGE)
 

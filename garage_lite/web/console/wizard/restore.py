@@ -65,6 +65,8 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
         wrong = ctx.t("restore.failed", why=why)
     elif ctx.progress.drafts.get("started"):
         wrong = ctx.t("restore.interrupted")
+    elif ctx.progress.drafts.get("stopped"):
+        wrong = ctx.t("restore.stopped")
     return await _form(ctx, backup, wrong, ctx.progress.drafts.get("into", ""), 200)
 
 
@@ -189,6 +191,12 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
     return document(ctx, t("restore.done"), body, back=PROGRESS_PAGE)
 
 
+async def cancel(ctx: RequestContext) -> web.StreamResponse:
+    if ctx.console.machine is not None:
+        await ctx.console.machine.restorer.cancel()
+    return see_other(PROGRESS_PAGE)
+
+
 def _progress_page(ctx: RequestContext, progress: Progress) -> web.Response:
     t, phase = ctx.t, ctx.t(f"backup.phase_{progress.phase}")
     percent = progress.percent or 0
@@ -205,6 +213,9 @@ def _progress_page(ctx: RequestContext, progress: Progress) -> web.Response:
         f'<progress class="bar" max="100" value="{percent}" aria-label="{escape(phase)}">'
         f"</progress><p>{escape(amount)}</p></section><p>{escape(t('restore.wait'))}</p>"
     )
+    if cause := ctx.machine.restorer.waiting_for:
+        body = notice(t("restore.waiting", why=cause), "warn") + body
+    body += f'<form method="post" action="{PROGRESS_PAGE}">{button(t("restore.stop"), "")}</form>'
     response = document(ctx, t("restore.running"), body, back=PROGRESS_PAGE)
     response.headers["Refresh"] = str(REFRESH_SECONDS)
     return response
@@ -214,4 +225,5 @@ ROUTES: Final = (
     Route("GET", RESTORE_PAGE, show),
     Route("POST", RESTORE_PAGE, start, form=True),
     Route("GET", PROGRESS_PAGE, follow),
+    Route("POST", PROGRESS_PAGE, cancel, form=True),
 )

@@ -31,8 +31,8 @@ export function useBucketJob(listing, canceling, bucketId, reload) {
   return { job, running, problems, cancel, attempt, setStarted, edited };
 }
 
-/** `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". */
-export function Report({ job, title, texts, cancel, children }) {
+/** `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". `children` report `unlisted` of the failures. */
+export function Report({ job, title, texts, cancel, actions, progress, unlisted = 0, children }) {
   const { state, failed, preview } = job;
   const states = {
     running: t(`${texts}.running`, { n: job.examined }),
@@ -43,9 +43,9 @@ export function Report({ job, title, texts, cancel, children }) {
   const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock") };
   const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
   return html`<h3>${title}</h3>
-    ${job.warnings.map(({ code, message }) => html`<p key=${code} class="notice warn">${warnings[code] ?? message}</p>`)}
-    <${Job} status=${states[state]} progress=${state === "running" && { label: t(`${texts}.title`) }} cancel=${cancel}>${children}
-      ${failed > 0 && html`<${Keys} title=${t(`${texts}.failures`, { n: failed })} names=${failures} total=${failed} />`}<//>`;
+    ${job.warnings.map(({ code, message }) => html`<p key=${message} class="notice warn">${warnings[code] ?? message}</p>`)}
+    <${Job} status=${states[state]} progress=${state === "running" && (progress ?? { label: t(`${texts}.title`) })} actions=${actions} cancel=${cancel}>${children}
+      ${failed > unlisted && html`<${Keys} title=${t(`${texts}.failures`, { n: failed - unlisted })} names=${failures} total=${failed - unlisted} />`}<//>`;
 }
 
 /** The number and size of some objects in the text with the key `text`, and the first of their names. */

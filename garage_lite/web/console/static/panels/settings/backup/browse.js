@@ -5,16 +5,17 @@ import { change, read, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
-import { QueryResult } from "../../../parts/status.js";
+import { ErrorNotice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
 import { withToast } from "../../../parts/toasts.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { bucketName } from "../../../typed.js";
-import { html, useEffect, useRef, useState } from "../../../view.js";
-import { Report, Tally, useBucketJob } from "../../bucket/bucket-job.js";
+import { html, useState } from "../../../view.js";
 import { nameOf } from "../../bucket/name.js";
 import { Check, VERBATIM } from "../../transfer/server.js";
+import { Listing, fetchListing } from "./listing.js";
+import { RestoreJob, RunningRestores } from "./restore-job.js";
 import { contentsOf, fetchStatus, titleOf, usePlaces } from "./summary.js";
 
 const NEW = "new";
@@ -28,7 +29,8 @@ export function BackupBrowser({ query }) {
   const [job, setJob] = useState(null);
   return html`<header class="stack tight"><a class="back row" href=${to("settings")}><${Icon} name="back" />${t("shell.settings")}</a>
     <${Title}>${t("retrieve.title")}<//><${DestinationName} destination=${destination} /></header>
-    ${job && html`<${RestoreJob} key=${job.id} started=${job} />`}
+    ${job && html`<${RestoreJob} key=${job.id} started=${job} isNew />`}
+    <${RunningRestores} key=${destination} destination=${destination} except=${job?.id} />
     <${QueryResult} result=${result}>${({ generations }) => {
       if (!generations.length) return html`<p>${t("backup.never")}</p>`;
       const at = place.at ?? generations[0].madeAt;
@@ -50,10 +52,9 @@ function DestinationName({ destination }) {
 
 function Generation({ place, started }) {
   const { destination, at, prefix = "" } = place;
-  const result = useQuery(() => change("BrowseBackup", { destination, to: at }), [destination, at]);
   const [chosen, choose] = useState(null);
   const link = (bucket, folder) => to("settings", "backup", { destination, at, bucket: bucket?.id, prefix: folder });
-  return html`<${QueryResult} result=${result}>${({ buckets }) => {
+  return html`<${Listing} request=${{ destination, to: at }}>${({ buckets }) => {
     const bucket = buckets.find(({ id }) => id === place.bucket);
     const folders = prefix.split("/").slice(0, -1);
     return html`<section class="card stack">
@@ -69,17 +70,17 @@ function Generation({ place, started }) {
 }
 
 function Folder({ request, link, choose }) {
-  const result = useQuery(() => change("BrowseBackup", request), []);
   const [later, setLater] = useState([]);
   const short = (name) => sanitizeName(name.slice(request.prefix.length) || name);
-  return html`<${QueryResult} result=${result}>${(first) => {
+  return html`<${Listing} request=${request}>${(first) => {
     const pages = [first, ...later];
     const { continuationToken } = pages.at(-1);
-    const more = () => withToast(async () => setLater([...later, await change("BrowseBackup", { ...request, continuationToken })]));
-    return html`<${Entries}>${pages.flatMap(({ folders, objects }) => [
+    const more = () => withToast(async () => setLater([...later, await fetchListing({ ...request, continuationToken })]));
+    const damage = [...new Set(pages.flatMap((page) => page.damage))];
+    return html`${damage.map((text) => html`<${ErrorNotice} key=${text} error=${{ message: text }} />`)}<${Entries}>${pages.flatMap(({ folders, objects }) => [
       ...folders.map((prefix) => html`<${Entry} key=${`folder ${prefix}`} icon="folder" name=${short(prefix)} href=${link(prefix)} restore=${() => choose({ prefix })} />`),
-      ...objects.map(({ key, size, lastModified }) => html`<${Entry} key=${`file ${key}`} icon="file" name=${short(key)}
-        facts=${`${bytes(size)} · ${dateTime(lastModified)}`} restore=${() => choose({ key })} />`),
+      ...objects.map(({ key, size, lastModified, isSent = true }) => html`<${Entry} key=${`file ${key}`} icon="file" name=${short(key)}
+        facts=${`${bytes(size)} · ${isSent ? dateTime(lastModified) : t("retrieve.not_sent")}`} restore=${isSent && (() => choose({ key }))} />`),
     ])}<//>${continuationToken && html`<div><${AsyncButton} class="button" run=${more}>${t("logged.show_more")}<//></div>`}`;
   }}<//>`;
 }
@@ -115,19 +116,4 @@ function RestoreDialog({ destination, at, bucket, scope, close, started }) {
       ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
         : html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" />`}
       <${Password} /></div>`}<//><//>`;
-}
-
-function RestoreJob({ started }) {
-  const { job, problems, cancel, setStarted } = useBucketJob("ListBackupRestores", "CancelBackupRestore", started.bucketId, () => {});
-  const element = useRef(null);
-  useEffect(() => {
-    setStarted(started);
-    element.current.scrollIntoView();
-  }, []);
-  return html`<section class="card stack" ref=${element}><h2>${t("retrieve.job")}</h2>${problems}
-    ${job && html`<${Report} job=${{ warnings: [], ...job }} title=${started.title} texts="rewind" cancel=${cancel}>
-      <${Tally} text="rewind.restored" tally=${job.restored} />
-      ${job.kept.objects > 0 && html`<${Tally} text="retrieve.kept" tally=${job.kept} />`}
-      <p>${t("rewind.unchanged", { n: job.unchanged })}</p><//>`}
-    <p><a href=${to("buckets", started.bucketId)}>${t("retrieve.open")}</a></p></section>`;
 }
