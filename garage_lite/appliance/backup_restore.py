@@ -231,7 +231,7 @@ class BackupRestore:
         self._can_cancel = False
         if not done.is_complete:
             await self._wizard.save_drafts(incomplete="yes")
-        if backup.volume and backup.path.startswith(f"/{BACKUPS}/"):
+        if backup.volume and backup.path.startswith(f"/{BACKUPS}/") and not plan.is_trial:
             try:  # The restored node's schedule names this disk.
                 await self._privileged.call("attach_volume", volume=backup.volume)
             except Refused as refused:

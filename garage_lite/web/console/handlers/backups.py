@@ -261,9 +261,8 @@ async def _detach_others(ctx: RequestContext) -> None:
             raise
 
 
-async def _destination(ctx: RequestContext) -> str:
+async def _destination(ctx: RequestContext, fields: dict[str, Any]) -> str:
     """Check the request's password, and return its destination. Raises AdminError."""
-    fields = await ctx.json()
     await require_password(ctx, str(fields.get("password", "")))
     address = str(fields.get("destination"))
     if _backups(ctx).record.find(address) is None:
@@ -288,11 +287,11 @@ async def _sheet(ctx: RequestContext, address: str) -> dict[str, Any]:
 
 
 async def show_sheet(ctx: RequestContext) -> web.StreamResponse:
-    return as_json(await _sheet(ctx, await _destination(ctx)))
+    return as_json(await _sheet(ctx, await _destination(ctx, await ctx.json())))
 
 
 async def change_passphrase(ctx: RequestContext) -> web.StreamResponse:
-    address, fields = await _destination(ctx), await ctx.json()
+    address = await _destination(ctx, fields := await ctx.json())
     wanted = {"generatedPassphrase": _backups(ctx).new_passphrase()}
     if chosen := trim(str(fields.get("passphrase", ""))):
         if is_weak_passphrase(chosen):
@@ -304,7 +303,7 @@ async def change_passphrase(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def switch_off(ctx: RequestContext) -> web.StreamResponse:
-    address = await _destination(ctx)
+    address = await _destination(ctx, await ctx.json())
     with _explaining_refusals(ctx):
         async with ctx.console.backup_lock:
             await _backups(ctx).clear_schedule(address)
