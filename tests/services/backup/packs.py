@@ -20,6 +20,12 @@ def damage(host, data, folder=FOLDER):
     host.files.rot(path, host.read(path).index(data[:64]))
 
 
+async def commit_once(repository, writer, root):
+    """Replaces `commit_generations`, to write a backup as release cd694862 did."""
+    await writer.write_index()
+    await repository.commit(root)
+
+
 async def fewest_metadata_copies(host, location):
     """Return the number of intact copies that every metadata blob has at least."""
     async with open_repository(host, replace(location, cache=None)) as repository:

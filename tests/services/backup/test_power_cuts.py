@@ -13,6 +13,7 @@ from blake3 import blake3
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.node import RESTORE_MARKER
+from garage_lite.services.backup import create
 from garage_lite.services.backup.generations import set_retention, settings_of
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import open_repository
@@ -20,7 +21,7 @@ from garage_lite.services.backup.repository import keys, pack, prune
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, WrongPassphrase
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line, parse_root
-from tests.services.backup.packs import fewest_metadata_copies
+from tests.services.backup.packs import commit_once, fewest_metadata_copies
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
@@ -70,7 +71,7 @@ async def restored_generations(host, location):
         other = host.new_machine()
         await other.restore(path=location, at_ms=generation.summary.made_ms)
         found.append(await other.objects())
-    if any(each.manifest for each in generations):
+    if (await host.root(location)).metadata_copies == 2:
         assert await fewest_metadata_copies(host, location) >= 2
     return found
 
@@ -143,6 +144,19 @@ def test_a_cut_run_that_prunes_leaves_every_generation_of_the_old_or_the_new_roo
         return host
 
     check_every_cut(run(prepare()), ENCRYPTED, [OLD, OLDEST], [NEW, OLD])
+
+
+def test_a_cut_run_that_adds_the_second_copies_names_them_only_once_they_are_durable(monkeypatch):
+    async def prepare():
+        with monkeypatch.context() as patch:
+            patch.setattr(create, "commit_generations", commit_once)
+            host = await with_history(PLAIN, OLDEST, OLD)
+        assert await fewest_metadata_copies(host, PLAIN) == 1
+        host = await after_a_run(host, PLAIN)
+        assert (await host.root()).metadata_copies == 2
+        return host
+
+    check_every_cut(run(prepare()), PLAIN, [OLD, OLDEST], [NEW, OLD])
 
 
 def test_a_cut_change_of_the_retention_leaves_the_old_or_the_new_generations(monkeypatch):

@@ -7,13 +7,13 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.services.backup import generations
+from garage_lite.services.backup import create
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune, prune_schedule
 from garage_lite.services.backup.repository.retention import Retention
 from tests.services.backup.independent_reader import Reader
-from tests.services.backup.packs import fewest_metadata_copies
+from tests.services.backup.packs import commit_once, fewest_metadata_copies
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.test_format import files_of
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
@@ -101,19 +101,17 @@ async def test_a_restore_loses_only_the_data_in_any_one_file(location):
 @pytest.mark.parametrize("cause", ["stored once", "lost", "damaged"])
 @simulated
 async def test_a_run_without_changes_adds_the_second_copies_of_all_generations(cause, monkeypatch):
-    async def flush_only(writer, _):
-        await writer.flush()
-
     with monkeypatch.context() as patch:
         if cause == "stored once":
-            patch.setattr(generations, "store_twice", flush_only)
+            patch.setattr(create, "commit_generations", commit_once)
         host = await with_history(PLAIN, STATES[:2])
+    assert (await host.verify()).damage.count == 0
     oldest = bytes.fromhex((await host.root()).generations[1].manifest[0])
     if cause == "lost":
         host.files.remove(await host.pack_of(oldest))
     elif cause == "damaged":
         await host.damage(oldest)
-        await host.verify()
+    assert (await host.verify()).damage.packs == (cause != "stored once")
     assert await fewest_metadata_copies(host, PLAIN) == 1
     monkeypatch.setattr(prune_schedule, "ALWAYS_BLOBS_MAX", 0)
     async with host.running() as node:
