@@ -283,6 +283,14 @@ class BackupSchedule(NamedTuple):
         """Whether the last run has stored an incomplete generation."""
         return self.failure is not None and self.failure.message.startswith(INCOMPLETE)
 
+    def failure_fields(self, failure: FailedRun) -> dict[str, Any]:
+        """Return the fields that record a failure."""
+        count = self.incomplete_runs * self.is_incomplete + 1
+        return {
+            "failure": failure,
+            "incomplete_runs": count * failure.message.startswith(INCOMPLETE),
+        }
+
     def is_due(self, now_ms: int, *, has_loss: bool = True) -> bool:
         """Return whether to start a run. Recorded times in the future do not delay it.
 
@@ -457,9 +465,7 @@ class BackupRecord:
 
     def failed(self, address: str, failure: FailedRun) -> BackupRecord:
         old = self.find(address)
-        before = old.incomplete_runs if old is not None and old.is_incomplete else 0
-        count = (before + 1) * failure.message.startswith(INCOMPLETE)
-        return self.changed(address, failure=failure, incomplete_runs=count)
+        return self if old is None else self.changed(address, **old.failure_fields(failure))
 
     def rows(self) -> dict[str, bytes]:
         """Return the state to store, by name. The rows must be written together."""

@@ -285,9 +285,10 @@ class Runner:
             new = FailedRun(known.host.clock.now_ms(), error[:MESSAGE_CHARS_MAX])
             # The early retries of an outage write nothing, so that the node's disk can sleep.
             is_early = not (Kind.RUN in self._requested or schedule.is_due(new.at_ms))
-            if not (is_early and failure is not None and failure.message == new.message):
+            is_same = failure is not None and failure.message == new.message
+            if schedule.is_incomplete or not (is_early and is_same):
                 log.error("The backup into %s failed: %s", self.address, error)
-                fields["failure"] = new
+                fields |= schedule.failure_fields(new)
         await known.note_fields(self.address, **fields)
 
     # --- between jobs

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.health import backups
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
 from garage_lite.core.tasks import in_background
@@ -292,3 +293,19 @@ async def test_a_lost_node_key_is_named_and_comes_back_from_the_backup():
         host.write(f"/node/meta/{name}", host.read(f"/rescue/meta/{name}"))
     assert (await back_up(host, True)).generation.is_complete
     assert await host.objects() == OBJECTS
+
+
+@pytest.mark.tier("slow")
+@simulated
+async def test_incomplete_runs_are_soon_not_retried_until_the_loss_is_accepted(monkeypatch):
+    monkeypatch.setattr(backups, "RETRY_SECONDS", 60)
+    host = await backed_up()
+    await lose_an_object(host)
+    async with host.running() as node, in_background(node.service.run_schedule()):
+        await node.service.set_schedule(FOLDER, 86_400, False)
+        node.service.run_now()
+        await asyncio.sleep(1200)
+        assert node.service.record.find(FOLDER).incomplete_runs == 3
+        await node.node.workers.losses.accept(set(LossKind))
+        await asyncio.sleep(120)
+        assert node.service.record.find(FOLDER).failure is None
