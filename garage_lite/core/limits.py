@@ -230,29 +230,43 @@ and a part of the buffers. Three allow a disk and a friend beside a destination 
 BACKUP_FILTER_BYTES: Final = 256 * KIB
 """The Bloom filter of the blocks that a run will copy. It is precise for up to 200,000."""
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
-"""Blocks that a backup reads at once."""
+"""Blocks that all runs together read at once. A run alone takes half."""
 BACKUP_PACK_BYTES: Final = 8 * MIB
 """A backup's pack of data. Smaller ones would leave a distant link idle between requests."""
+BACKUP_PACK_BYTES_MIN: Final = 2 * MIB
+"""The pack that a run gets even if others hold all the buffers."""
 BACKUP_METADATA_PACK_BYTES: Final = 2 * MIB
 BACKUP_PACKS_IN_MEMORY: Final = 2
 """Two uploads at once keep a link busy while one of them waits for its response."""
+BACKUP_BUFFER_BYTES: Final = BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_BYTES + BACKUP_METADATA_PACK_BYTES
+"""The packs and the read-ahead of all jobs. Three runs each get a pack of 6 MiB, which is the
+smallest that needs little padding. See services/backup/repository/buffers.py."""
 BACKUP_RANGE_BYTES: Final = 2 * MIB
-"""One request for a part of a backup's pack. A backup reads four at once."""
+"""One request for a part of a backup's pack. A job reads up to four at once."""
 BACKUP_SCRATCH_BYTES: Final = 1792 * KIB
 """The cache of a backup's temporary database. A query may take as much to sort, and again for a
 temporary table."""
 BACKUP_CACHE_BYTES: Final = 512 * KIB
 """The pages of a backup's cache file that one job keeps in memory."""
+BACKUP_SQLITE_BYTES: Final = 3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES + 512 * KIB
+"""Above this for all jobs together, SQLite reuses its pages instead of adding any."""
+BACKUP_SNAPSHOT_CACHE_BYTES: Final = 512 * KIB
+"""Each of the two caches of a run's snapshot."""
+BACKUP_BORROWED_BYTES: Final = 4 * MIB
+BODY_BYTES_KEPT: Final = 8 * MIB
+"""Each job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
+hundred uploads at once store shorter blocks."""
 MEMORY_BACKUP: Final = (
-    (2 * MEMORY_MEMTABLE + 2 * MIB)
-    + (BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_BYTES + BACKUP_METADATA_PACK_BYTES)
+    BACKUP_BUFFER_BYTES
+    + (BACKUP_JOBS_MAX - 1) * BACKUP_PACK_BYTES_MIN
     + BACKUP_BLOCK_BYTES
-    + (3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES)
+    + BACKUP_SQLITE_BYTES
+    + BACKUP_JOBS_MAX
+    * (2 * BACKUP_SNAPSHOT_CACHE_BYTES + SNAPSHOT_LOG_ROW_BYTES + BACKUP_FILTER_BYTES)
 )
-"""A backup: the unflushed rows and the caches of a single node's snapshot, the packs that it
-writes, the blocks that it reads, and its temporary database.
+"""All backup jobs: their packs and reads, their databases, and the snapshots of a single node.
 
-It has no share of its own, and fits those of the transfers with clients and peers. A node whose
+They have no share of their own, and fit those of the transfers with clients and peers. A node whose
 caches are full may exceed the budget if those transfers are at their limits during a backup.
 """
 _MEMORY_PEER_TRANSFERS: Final = (

@@ -38,6 +38,7 @@ from garage_lite.services.backup.changes import COMPARED_TABLES, Changes, StageE
 from garage_lite.services.backup.contents import BUCKET_TABLES, LOCAL_TABLES, TABLES
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.blobs import BlobWriter
+from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
 from garage_lite.services.backup.repository.tables import Chunk, Row, Tables, write_table
 from garage_lite.services.backup.source import (
@@ -359,9 +360,9 @@ class Copy:
         self._advance(0)
         try:
             async for blocks, size in self._batches():
+                room = BACKUP_BLOCK_BYTES // (1 + BUFFERS.writers) - size
                 while reads and (
-                    len(reads) == PARALLEL_BLOCKS_MAX
-                    or size + sum(each[1] for each in reads) > BACKUP_BLOCK_BYTES
+                    len(reads) == PARALLEL_BLOCKS_MAX or sum(each[1] for each in reads) > room
                 ):
                     await store_oldest()
                 reads.append((blocks, size, asyncio.create_task(self._source.blocks(blocks))))

@@ -10,7 +10,7 @@ import importlib
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
@@ -22,6 +22,11 @@ from garage_lite.core.health.backups import (
     BackupSchedule,
     FailedRun,
     TrialRestore,
+)
+from garage_lite.core.limits import (
+    BACKUP_BORROWED_BYTES,
+    BLOCKS_IN_FLIGHT_PER_REQUEST,
+    BODY_BYTES_KEPT,
 )
 from garage_lite.node import Node
 from garage_lite.services.backup.caches import node_caches
@@ -147,6 +152,11 @@ class Destinations:
             self._readers[address] = found
         return found
 
+    def _borrow_memory(self) -> AbstractContextManager[None]:
+        storage = self.node.storage
+        request_bytes = BLOCKS_IN_FLIGHT_PER_REQUEST * storage.options.block_bytes
+        return storage.budget.lending(BACKUP_BORROWED_BYTES, max(BODY_BYTES_KEPT, request_bytes))
+
     def location_of(self, schedule: BackupSchedule, secrets: Secrets | None = None) -> Location:
         address, connect = schedule.address, None
         secrets = secrets or self.secrets.of(address)
@@ -163,6 +173,7 @@ class Destinations:
             bandwidth=schedule.bandwidth,
             connect=connect,
             limits=limits,
+            borrow_memory=self._borrow_memory,
             read_limits=[(rate, buckets[index]) for index, (rate, _) in enumerate(limits)],
             read_bucket=buckets[address] if self.record.find(address) else None,
             on=self.disks.of(address),

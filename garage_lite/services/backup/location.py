@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
@@ -76,6 +76,10 @@ class Location:
     """The same for reading."""
     read_bucket: TokenBucket | None = field(default=None, repr=False, compare=False)
     """Lets the jobs that read one destination share `bandwidth`."""
+    borrow_memory: Callable[[], AbstractContextManager[None]] = field(
+        default=nullcontext, repr=False, compare=False
+    )
+    """Makes room in a node's memory while the backup is open."""
     is_interactive: bool = False
     """Whether a person waits for the response, so that its first reads go before others."""
     is_compromised: bool = False

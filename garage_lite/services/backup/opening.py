@@ -188,6 +188,7 @@ class _Destination:
 async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination]:
     disk = location.on and location.on.disk
     async with threads(READS_MAX, disk) as (run, locks), contextlib.AsyncExitStack() as stack:
+        stack.enter_context(location.borrow_memory())
         backend: Backend
         s3 = None
         if location.connect is not None:

@@ -45,7 +45,12 @@ from garage_lite.core.health.backups import IS_TRIAL, BackupRecord, GoodBackup, 
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.limits import KIB, LOG_FILE_BYTES, MIB, ROWS_RESPONSE_BYTES_MAX
+from garage_lite.core.limits import (
+    BACKUP_SNAPSHOT_CACHE_BYTES,
+    KIB,
+    LOG_FILE_BYTES,
+    ROWS_RESPONSE_BYTES_MAX,
+)
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, after_prefix, bucket_of, catalog_row
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
@@ -229,9 +234,9 @@ class Metadata:
     def __init__(self, host: Host, directory: str, stack: contextlib.ExitStack) -> None:
         self._host = host
         findings = Findings()
-        new_id = host.entropy.token(16)
+        new_id, cached = host.entropy.token(16), BACKUP_SNAPSHOT_CACHE_BYTES
         self.rows = examine(
-            host.files, directory, SUFFIX_BYTES, new_id, findings, MIB, trust_checksums=True
+            host.files, directory, SUFFIX_BYTES, new_id, findings, cached, trust_checksums=True
         )
         stack.callback(self.rows.close)
         self.damage = [

@@ -7,9 +7,12 @@ import itertools
 import pytest
 
 from garage_lite.core.disk.lsm import store as lsm_store
+from garage_lite.core.health.backups import BackupSchedule
+from garage_lite.core.limits import BACKUP_BORROWED_BYTES
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
 from garage_lite.services.backup import copying, remote
 from garage_lite.services.backup.create import create
+from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.running import node_source
 from garage_lite.services.backup.snapshot import discard_snapshot
@@ -228,3 +231,15 @@ async def test_a_snapshot_keeps_few_rows_in_memory(monkeypatch):
         await running.put(**OBJECTS)
         await source.begin(FOLDER, None)
         assert not len(source._state[0].rows.memtable)
+
+
+@simulated
+async def test_an_open_backup_borrows_from_the_memory_for_requests():
+    host = SimHost()
+    async with host.running() as running:
+        await running.back_up()
+        budget = running.node.storage.budget
+        whole = budget.total
+        async with open_repository(host, running.service.location_of(BackupSchedule(FOLDER, 0, 0))):
+            assert budget.total == whole - BACKUP_BORROWED_BYTES
+        assert budget.total == budget.free == whole

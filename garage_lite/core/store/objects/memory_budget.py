@@ -21,7 +21,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import accumulate
 from typing import Final, NamedTuple
 
@@ -44,9 +45,9 @@ class _Waiter(NamedTuple):
     def amount(self, total: int, *, minimal: bool) -> int:
         """Return the free bytes needed for the rest of the block or, if `minimal`, only for the
         pending chunk."""
-        used = self.reservation.used
-        goal = used + self.chunk if minimal else min(used + self.room, total)
-        return max(goal, used + self.chunk) - self.reservation.reserved
+        used, chunk = self.reservation.used, min(self.chunk, total)
+        goal = used + chunk if minimal else min(used + self.room, total)
+        return max(goal, used + chunk) - self.reservation.reserved
 
 
 class Reservation:
@@ -141,6 +142,28 @@ class MemoryBudget:
         """Number of streams that are waiting for `_returning`."""
         self._trim_timer: asyncio.TimerHandle | None = None
         self._serving = False
+        self._wanted = self._lent = self._keep = 0
+
+    @contextmanager
+    def lending(self, amount: int, keep: int) -> Iterator[None]:
+        """Make `total` smaller for the sake of other work, but not smaller than `keep`.
+
+        Memory that streams hold is taken when they release it, so nothing waits for this.
+        """
+        self._wanted += amount
+        self._keep = keep
+        self.release(0)
+        try:
+            yield
+        finally:
+            self._wanted -= amount
+            self.release(0)
+
+    def _lend(self) -> None:
+        change = min(self._wanted - self._lent, self.free, max(0, self.total - self._keep))
+        self._lent += change
+        self.total -= change
+        self.free -= change
 
     def reservation(self, let_go: Callable[[], None]) -> Reservation:
         reservation = Reservation(self, let_go)
@@ -216,6 +239,8 @@ class MemoryBudget:
 
     def release(self, amount: int) -> None:
         self.free += amount
+        if self._wanted != self._lent:
+            self._lend()
         self._serve()
 
     def _reserve(self, reservation: Reservation, amount: int) -> None:
@@ -258,7 +283,7 @@ class MemoryBudget:
             minimal = False
             self._waiters.popleft()
             self._reserve(waiter.reservation, amount)
-            waiter.reservation.used += waiter.chunk
+            waiter.reservation.used += min(waiter.chunk, self.total)
             if not waiter.granted.done():
                 waiter.granted.set_result(None)
 

@@ -40,6 +40,7 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
+from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.services.backup.repository.cache import GARBLED, Cache
 from garage_lite.services.backup.repository.index import SUSPECT, Index
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Random
@@ -129,14 +130,19 @@ def stored_form(content: bytes) -> tuple[bytes, StoredBlock]:
 async def read_ahead(
     read: Callable[[T], Coroutine[Any, Any, U]], items: AsyncIterator[T] | Iterable[T]
 ) -> AsyncIterator[AsyncIterator[U]]:
-    """Provide the results of `read` for the items, in order, with up to READS_MAX in progress."""
+    """Provide the results of `read` for the items, in order, with up to READS_MAX in progress.
+
+    There are fewer while other jobs use the memory. Each counts as one range of a pack.
+    """
     tasks: deque[asyncio.Task[U]] = deque()
 
     async def results() -> AsyncGenerator[U, None]:
         async for item in items if isinstance(items, AsyncIterator) else _as_async(items):
             tasks.append(asyncio.create_task(read(item)))
-            if len(tasks) == READS_MAX:
+            BUFFERS.hold(results, len(tasks) * BACKUP_RANGE_BYTES)
+            while len(tasks) == READS_MAX or (tasks and not BUFFERS.has_room(BACKUP_RANGE_BYTES)):
                 yield await tasks.popleft()
+                BUFFERS.hold(results, len(tasks) * BACKUP_RANGE_BYTES)
         while tasks:
             yield await tasks.popleft()
 
@@ -144,6 +150,7 @@ async def read_ahead(
         async with contextlib.aclosing(results()) as ordered:
             yield ordered
     finally:
+        BUFFERS.release(results)
         await cancel_and_wait(*tasks)
 
 
@@ -505,7 +512,7 @@ class BlobWriter:
 
     def __init__(self, blobs: Blobs, random: Random) -> None:
         self.blobs, self._random = blobs, random
-        self.written_bytes = 0
+        self.written_bytes = self._held_bytes = 0
         self._listed: dict[bytes, bytes] = {}
         """The name of the pack that each pending blob of an index file describes."""
         self._open: dict[Kind, PackBuilder] = {}
@@ -550,10 +557,18 @@ class BlobWriter:
         if kind in self._open and not self._open[kind].has_room_for(stored.size):
             self._write(self._open.pop(kind))
         if kind not in self._open:
-            while len(self._writing) >= BACKUP_PACKS_IN_MEMORY:
+            full = pack.TARGET_BYTES[kind]
+            while len(self._writing) >= BACKUP_PACKS_IN_MEMORY or (
+                self._writing and BUFFERS.room_for(self) < full
+            ):
                 await self._wait_for_oldest()
-            self._open[kind] = PackBuilder(kind, self._random(16))
+            self._open[kind] = PackBuilder(kind, self._random(16), BUFFERS.pack_bytes(self, full))
+            self._count_memory(self._open[kind].target_bytes)
         self._open[kind].add(blob, stored)
+
+    def _count_memory(self, change: int) -> None:
+        self._held_bytes += change
+        BUFFERS.hold(self, self._held_bytes, is_writer=True)
 
     def _write(self, builder: PackBuilder) -> None:
         async def write() -> None:
@@ -562,6 +577,7 @@ class BlobWriter:
             await blobs.backend.write(pack.path_of(kind, name), file)
             size = sum(map(len, file))
             self.written_bytes += size
+            self._count_memory(-builder.target_bytes)
             lists = [self._listed.pop(blob) for blob in builder.blobs if kind is Kind.INDEX]
             await blobs.scratch.write(blobs.index.add_written, name, contents, size, lists)
 
@@ -582,6 +598,7 @@ class BlobWriter:
             self._write(self._open.popitem()[1])
         while self._writing:
             await self._wait_for_oldest()
+        BUFFERS.release(self)
 
     async def write_index(self) -> None:
         """Flush, and then index the packs that no index file lists."""
@@ -611,3 +628,5 @@ class BlobWriter:
         self._open.clear()
         await cancel_and_wait(*(task for _, task in self._writing))
         self._writing.clear()
+        self._held_bytes = 0
+        BUFFERS.release(self)

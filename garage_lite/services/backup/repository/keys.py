@@ -33,6 +33,8 @@ KDF_PASSES_MAX: Final = 32
 KDF_KIB: Final = SLOW_HASH_BYTES // KIB
 """RFC 9106 asks for more, but a node has no more to spare, and older releases refuse more."""
 Random = Callable[[int], bytes]
+_DERIVED_MAX: Final = 32
+_derived: Final[dict[tuple[bytes, int, int, bytes], bytes]] = {}
 
 
 class WrappedKey(NamedTuple):
@@ -45,10 +47,18 @@ class WrappedKey(NamedTuple):
 
 
 def _passphrase_box(passphrase: str, passes: int, memory_kib: int, salt: bytes) -> SecretBox:
+    """The last keys are kept, because a node opens a backup for every job and every click."""
     secret = passphrase.encode(errors="surrogatepass")
-    return SecretBox(
-        one_at_a_time(lambda: argon2id.kdf(32, secret, salt, passes, memory_kib * KIB))
-    )
+    name = blake3(secret).digest(), passes, memory_kib, salt
+
+    def derive() -> bytes:
+        if name not in _derived:
+            if len(_derived) == _DERIVED_MAX:
+                del _derived[next(iter(_derived))]
+            _derived[name] = argon2id.kdf(32, secret, salt, passes, memory_kib * KIB)
+        return _derived[name]
+
+    return SecretBox(_derived.get(name) or one_at_a_time(derive))
 
 
 class Keys:

@@ -131,15 +131,15 @@ def tail_of(contents: bytes, is_encrypted: bool) -> bytes:
 
 
 class PackBuilder:
-    def __init__(self, kind: Kind, random: bytes) -> None:
-        self.kind = kind
+    def __init__(self, kind: Kind, random: bytes, target_bytes: int | None = None) -> None:
+        self.kind, self.target_bytes = kind, target_bytes or TARGET_BYTES[kind]
         self.blobs: set[bytes] = set()
         self._contents = bytearray(bytes((kind,)) + random)
         self._parts: deque[Buffer] = deque()
         self._size = 0
 
     def has_room_for(self, size: int) -> bool:
-        fits = self._size + size <= TARGET_BYTES[self.kind] and len(self.blobs) < BLOBS_MAX
+        fits = self._size + size <= self.target_bytes and len(self.blobs) < BLOBS_MAX
         return fits or not self.blobs
 
     def add(self, blob: bytes, stored: StoredBlock) -> None:

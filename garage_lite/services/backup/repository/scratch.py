@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from garage_lite.core import optional
-from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, KIB
+from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, BACKUP_SQLITE_BYTES, KIB
 from garage_lite.services.backup.host import InThread, threads
 from garage_lite.services.backup.repository.backend import BackupFailed
 
@@ -126,6 +126,7 @@ async def open_scratch(disk: Disk | None = None) -> AsyncIterator[Scratch]:
         db.execute("PRAGMA journal_mode = OFF")
         db.execute("PRAGMA secure_delete = OFF")
         db.execute(f"PRAGMA cache_size = -{BACKUP_SCRATCH_BYTES // KIB}")
+        db.execute(f"PRAGMA soft_heap_limit = {BACKUP_SQLITE_BYTES}")  # for the whole process
         try:
             yield Scratch(db, run)
         finally:

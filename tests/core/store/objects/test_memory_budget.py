@@ -230,3 +230,22 @@ async def test_all_stalled_reservations_are_reclaimed_at_once() -> None:
         await asyncio.gather(*(viewer().acquire(10, 10) for _ in range(7)))
     assert playing.used == 10
     assert sum(hold.used for hold in paused) == 20, "no more is taken than is needed"
+
+
+async def test_memory_is_lent_once_it_is_free_and_a_large_request_still_fits() -> None:
+    budget = MemoryBudget(100, reclaim_after_s=60)
+    first, second = budget.reservation(nobody), budget.reservation(nobody)
+    await first.acquire(90, 90)
+    waiting = asyncio.create_task(second.acquire(80, 80))
+    await asyncio.sleep(0)
+    with budget.lending(40, keep=40):
+        with budget.lending(40, keep=40):
+            assert (budget.total, budget.free) == (90, 0)
+            first.close()
+            await waiting
+            assert (budget.total, budget.free, second.reserved, second.used) == (40, 0, 40, 40)
+        assert (budget.total, budget.free) == (60, 20)
+        second.close()
+    assert (budget.total, budget.free) == (100, 100)
+    with budget.lending(40, keep=200):
+        assert budget.total == 100
