@@ -23,6 +23,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     contents       the tables of a generation, and the blobs that its rows refer to
     source         what a backup reads from; a single node's snapshot or stopped files
     snapshot       takes and removes a running node's snapshot
+    hold           keeps the blocks that a run has yet to read
     cluster_source a cluster as a source
     running        makes a running node a source
     staging        finds the rows that a generation keeps

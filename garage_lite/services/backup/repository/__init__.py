@@ -8,6 +8,7 @@
     scratch     a job's temporary database, for what does not fit in memory
     cache       what a node keeps of a backup between jobs
     index       the cached list of files and blobs
+    buffers     divides the memory for packs and read-ahead among jobs
     blobs       reads and adds blobs
     tables      stores tables of rows in blobs, as changes to the previous generation
     second_copies  keeps each metadata blob in two packs
