@@ -32,7 +32,8 @@ _PHASES: Final = {
 def progress_text(progress: Progress) -> str:
     text = _PHASES.get(progress.phase, progress.phase)
     if progress.percent is None:
-        return f"{text} ({amount})" if (amount := amount_text(progress)) else text
+        is_read = progress.phase in ("verify", "restore") and progress.size
+        return f"{text} ({amount_text(progress)})" if is_read else text
     counts = f"{progress.done} of {progress.total}, " if progress.total else ""
     return f"{text}: {progress.percent}% ({counts}{amount_text(progress) or format_size(0)})"
 

@@ -216,6 +216,9 @@ def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:
         return condition.detail.get("version") not in (None, reported.detail.get("version"))
     if condition.kind is ConditionKind.DISK_FAILING:
         return condition.detail.get("smart") not in ("", reported.detail.get("smart"))
+    if condition.kind is ConditionKind.BACKUP_OVERDUE:  # It was paused, or no longer progresses.
+        cause, told = condition.detail.get("because"), reported.detail.get("because")
+        return cause != told and (cause == "paused" or told == "running")
     # The names of lost objects may be found after the loss has been reported.
     return bool(condition.detail.get("objects") and not reported.detail.get("objects"))
 

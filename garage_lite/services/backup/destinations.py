@@ -33,11 +33,11 @@ from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.folder_disks import FolderDisks
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
-from garage_lite.services.backup.readers import Readers
 from garage_lite.services.backup.repository.backend import Backend
 from garage_lite.services.backup.secret_file import SecretFile, Secrets
 
 if TYPE_CHECKING:
+    from garage_lite.services.backup.readers import Readers
     from garage_lite.services.backup.scheduled import Destination
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 
@@ -147,6 +147,8 @@ class Destinations:
     # --- reaching a destination
 
     def readers(self, address: str) -> Readers:
+        from garage_lite.services.backup.readers import Readers
+
         found = self._readers.get(address) or Readers(address)
         if self.record.find(address) is not None:
             self._readers[address] = found

@@ -1,6 +1,7 @@
 """Starts and stops the backup jobs of a node, as `priorities.py` decides.
 
-Nothing here waits for a destination, so one that is slow or hangs delays no other.
+Nothing here waits for a destination, so one that is slow or hangs delays no other. Every node
+imports this module, so it imports the runners only once there is a destination.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.errors import BackupInUse
-from garage_lite.services.backup.jobs import OpenSource, Report
 from garage_lite.services.backup.priorities import Claim, Kind, plan
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.runner import Runner
-from garage_lite.services.backup.time_left import Meter
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.healing import Healer
+    from garage_lite.services.backup.jobs import OpenSource, Report
+    from garage_lite.services.backup.runner import Runner
+    from garage_lite.services.backup.time_left import Meter
 
 log = logging.getLogger(__name__)
 
@@ -52,6 +53,8 @@ class Dispatcher:
     def runner(self, address: str) -> Runner:
         """Return the runner of a scheduled destination. Raises InvalidArgument."""
         if address not in self._runners:
+            from garage_lite.services.backup.runner import Runner
+
             schedule = self._known.scheduled(address)
             self._runners[address] = Runner(self._known, schedule, self._source, self.dispatch)
         return self._runners[address]
@@ -149,6 +152,8 @@ class Dispatcher:
     @contextlib.asynccontextmanager
     async def restoring(self, address: str) -> AsyncIterator[Report]:
         """Be active as a restore, and provide the function that takes its progress."""
+        from garage_lite.services.backup.time_left import Meter
+
         async with self.claiming(Kind.RESTORE, address) as claim:
             meter = self._restores[claim] = Meter(Progress("restore"))
 

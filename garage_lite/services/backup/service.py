@@ -32,19 +32,19 @@ from garage_lite.node import Node
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.dispatcher import Dispatcher
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.jobs import Report
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
 from garage_lite.services.backup.pending_listings import PendingListings
 from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.runner import Runner
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
 from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 if TYPE_CHECKING:
+    from garage_lite.services.backup.jobs import Report
     from garage_lite.services.backup.repository.root import Root
+    from garage_lite.services.backup.runner import Runner
     from garage_lite.services.backup.scheduled import Destination
     from garage_lite.services.backup.source import BackupSource
 

@@ -13,6 +13,7 @@ from garage_lite.services.backup import priorities, remote
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.schedules import (
@@ -27,7 +28,7 @@ from tests.services.backup.schedules import (
     serving,
 )
 from tests.services.backup.test_remote import Client
-from tests.services.backup.world import FOLDER, SimHost, content, ignore
+from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content, ignore
 
 ONE = {"last": 1, "daily": 0, "weekly": 0, "monthly": 0}
 
@@ -107,6 +108,7 @@ async def test_a_pause_releases_the_snapshot_and_lasts_until_it_is_resumed():
         await assert_finishes(service, box)
 
 
+@pytest.mark.tier("medium")
 @simulated
 async def test_browsing_works_beside_a_run_and_a_restore_interrupts_it():
     host, box = SimHost(), Link()
@@ -257,3 +259,63 @@ async def test_setting_a_destination_that_hangs_does_not_block_another():
         box.is_open.set()
         await hanging
         assert (service.addresses(), service.passphrase_of(FRIEND)) == ([FRIEND], WORDS)
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_long_first_backup_ends_the_alert_of_an_outage(monkeypatch):
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
+    host, box = SimHost(), Link()
+    async with serving(host, box) as (node, service):
+        await node.put(a=content(1, blocks=12))
+        await service.set_schedule(FRIEND, DAY, False, GENERATED)
+        box.is_down, box.pack_seconds = True, 30
+        await asyncio.sleep(5)
+        assert service.observations()[0].error == "The link is down."
+        box.is_down = False
+        await asyncio.sleep(3 * MINUTE)
+        assert (service.state_of(FRIEND), service.observations()[0].error) == ("running", None)
+        assert service.record.find(FRIEND).is_progressing(host.clock.now_ms())
+        box.pack_seconds = 0
+        await assert_finishes(service, box, objects=1)
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_run_ends_when_its_estimate_says(monkeypatch):
+    monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
+    async with serving(SimHost()) as (node, service):
+        await node.put(a=content(1, blocks=120))
+        await service.set_schedule(FOLDER, DAY, False, ScheduleOptions(bandwidth="10K"))
+        await asyncio.sleep(20)
+        left_s = service.progress.seconds_left
+        await asyncio.sleep(0.8 * left_s)
+        assert service.progress.phase == "blocks"
+        await asyncio.sleep(0.2 * left_s + 10)
+        assert service.record.schedule.objects == 1
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_a_run_interrupts_a_verification_which_then_ends():
+    class SlowReads(Link):
+        async def read(self, name, offset, length):
+            if name.startswith("packs/"):
+                await self.is_open.wait()
+            return await super().read(name, offset, length)
+
+    host, box = SimHost(), SlowReads()
+    async with serving(host, box) as (node, service):
+        await node.put(a=content(1))
+        await service.set_schedule(FRIEND, DAY, False, GENERATED)
+        await run_all(service)
+        box.is_open.clear()
+        service.verify_now()
+        await node.put(b=content(2))
+        await asyncio.sleep(5)
+        assert service.state_of(FRIEND) == "verifying"
+        service.run_now()
+        await asyncio.sleep(5)
+        assert service.state_of(FRIEND) == "running"
+        await assert_finishes(service, box)
+        assert service.record.find(FRIEND).verification[1:] == (None, False)

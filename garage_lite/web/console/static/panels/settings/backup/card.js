@@ -57,6 +57,8 @@ function Destination({ entry, place, open, reload }) {
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
   const isAway = entry.rotation?.isAway;
   const isIdle = !isAway && entry.state === "idle";
+  const isPaused = entry.state === "paused";
+  const mayRun = isIdle || (entry.state === "verifying" && !entry.isRunRequested);
   const hasBackup = Boolean(lastGood) || entry.generations > 0;
   const needsForce = lastError?.message.includes("--force");  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
@@ -79,9 +81,9 @@ function Destination({ entry, place, open, reload }) {
     <${Checked} check=${entry.check} />
     <${History} entry=${entry} />
     <div class="row">
-      ${isIdle && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
+      ${mayRun && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
       ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
-      <${AsyncButton} key="pause" class="button small" run=${start(entry.pausedAt ? "ResumeBackup" : "PauseBackup")}>${t(entry.pausedAt ? "destination.resume" : "destination.pause")}<//>
+      <${AsyncButton} key="pause" class="button small" run=${start(isPaused ? "ResumeBackup" : "PauseBackup")}>${t(isPaused ? "destination.resume" : "destination.pause")}<//>
       ${hasBackup && !isAway && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
       ${opener("sheet", t("sheet.title"))}${isEncrypted && opener("passphrase", t("sheet.change"))}${!isAway && [opener("buckets", t("plan.choose")), opener("settings", t("destination.change"))]}${opener("off", t("destination.off"))}</div></article>`;
 }
