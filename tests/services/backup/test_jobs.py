@@ -16,6 +16,7 @@ from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from tests.services.backup.round_trip import first_block, simulated
+from tests.services.backup.rpc_client import Client
 from tests.services.backup.schedules import (
     DAY,
     FRIEND,
@@ -27,7 +28,6 @@ from tests.services.backup.schedules import (
     run_all,
     serving,
 )
-from tests.services.backup.test_remote import Client
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content, ignore
 
 ONE = {"last": 1, "daily": 0, "weekly": 0, "monthly": 0}
@@ -285,9 +285,9 @@ async def test_a_long_first_backup_ends_the_alert_of_an_outage(monkeypatch):
 async def test_a_run_ends_when_its_estimate_says(monkeypatch):
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
     async with serving(SimHost()) as (node, service):
-        await node.put(a=content(1, blocks=120))
+        await node.put(a=content(1, blocks=200))
         await service.set_schedule(FOLDER, DAY, False, ScheduleOptions(bandwidth="10K"))
-        await asyncio.sleep(20)
+        await asyncio.sleep(40)
         left_s = service.progress.seconds_left
         await asyncio.sleep(0.8 * left_s)
         assert service.progress.phase == "blocks"
