@@ -41,12 +41,19 @@ metadata, so a backup does not depend on how the block store arranges its files.
     restore        checks a backup and an empty node, and restores the one into the other
     continuing     what a restored node needs to continue its backups
     filling        writes a generation into the stores of that node
+    salvage        reads what is left of damaged tables
+    survey         finds what a generation lacks, and selects the rows to restore
+    restore_report names all that a partial restore lacks
     derived        derives the rows that a generation leaves out
     reading        reads a set of blobs from a backup of either format
+    copied_rows    copies the rows of some objects to a temporary database
+    planned_reads  reads many small objects with few requests
     export_source  one bucket of a generation, as a source of objects
     browsing       lists the buckets, folders and objects of a generation
     file_restore   the job that copies objects into the running node
-    file_operations the admin operations for these two
+    file_job       keeps it going through pauses, outages and restarts
+    pending_listings the listings that go on after their request
+    file_operations the admin operations for browsing and file restores
     healing        replaces the lost blocks of a single node from its backups
     service        the running node's part: takes the owner's requests
     destinations   its record of the scheduled destinations

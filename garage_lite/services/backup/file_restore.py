@@ -36,11 +36,10 @@ from garage_lite.core.store.restore_plan import RestoreWarning
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
-from garage_lite.services.backup.backends.waiting import another_backup
 from garage_lite.services.backup.export_source import BackupExportSource, backup_source
 from garage_lite.services.backup.generations import choose, format_utc
 from garage_lite.services.backup.opening import Repository
-from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import (
@@ -168,7 +167,9 @@ class FileRestoreJob(BucketJob):
             return generation
         # A backup of format 1 gets its id when it is converted.
         if position.backup not in ("", root.id) and repository.location.is_folder:
-            raise another_backup(address)
+            raise DestinationUnreachable(
+                f"{address} now holds another backup. Connect the disk that was there before."
+            )
         for generation in root.generations:
             if generation.summary.made_ms == position.made_ms:
                 return generation

@@ -108,6 +108,7 @@ class Filling:
         self._blobs = repository.blobs
         self._directory = f"{plan.metadata_dir}/{METALOG}"
         self._done = self._size = 0
+        self._total_size = generation.block_bytes
         self.missing_blocks = self.missing_values = 0
         self.first_missing: bytes | None = None
         self._found, self.lacking = found, RestoreReport(host.files, plan.metadata_dir)
@@ -190,7 +191,7 @@ class Filling:
 
     def _progress(self) -> None:
         total = max(self._done, self._generation.summary.blocks)
-        total_size = max(self._size, self._generation.block_bytes)
+        total_size = max(self._size, self._total_size)
         self._report(Progress("restore", self._done, total, self._size, total_size))
 
     # --- rows
@@ -220,6 +221,7 @@ class Filling:
                         "INSERT INTO external VALUES (?, ?)",
                         [(value[0], key) for key, value in rows if not isinstance(value, bytes)],
                     )
+                    self._total_size += sum(v[1] for _, v in rows if not isinstance(v, bytes))
                     completed, blocks = derived.complete(whole)
                     # The node's own state is changed by options, which may differ this time.
                     if not self._is_kept or table == Table.NODE:
@@ -249,14 +251,14 @@ class Filling:
         await scratch.query("DELETE FROM unwritten")
         statement = "SELECT blob, key FROM external WHERE key >= ? AND key < ?"
         async for users in scratch.batches(statement, bytes((table,)), bytes((table + 1,))):
-            lacking = [row for row in users if not self._is_kept or store.get(row[1]) is None]
+            kept = [store.get(key) if self._is_kept else None for _, key in users]
+            lacking = [row for row, value in zip(users, kept, strict=True) if value is None]
+            self._size += sum(map(len, filter(None, kept)))
             await scratch.for_each("INSERT INTO unwritten VALUES (?, ?)", lacking)
         await self._need_from("unwritten")
         async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
             async for batch in batches:
                 found = {blob.name: blob for blob in batch}
-                self._done += len(batch)
-                self._size += sum(blob.stored.size for blob in batch if blob.stored)
                 async for users in self._users_of(list(found)):
                     rows, size = [], 0
                     for name, key in users:
@@ -265,6 +267,7 @@ class Filling:
                             self.first_missing = self.first_missing or name
                             continue
                         rows.append((key, content))
+                        self._size += len(content)
                         if (size := size + len(content)) >= TRANSACTION_BYTES_MAX:
                             await self._commit(store, derived.complete(rows)[0])
                             rows, size = [], 0

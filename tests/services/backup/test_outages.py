@@ -100,3 +100,13 @@ async def test_a_listing_outlasts_an_outage():
     place.content |= {"d/1": b"", "d/2": b""}
     place.fail_for(100, only="d/2")
     assert {name async for batch in backend.files("d") for name, _ in batch} == {"d/1", "d/2"}
+
+
+@simulated
+async def test_a_disk_that_has_dropped_out_or_was_swapped_has_lost_no_file():
+    place, backend, told = await answered()
+    place.is_offsite = backend.is_offsite = False
+    assert await backend.read("lost", 0, 9) is None and not told
+    content, place.content = place.content, {}
+    asyncio.get_running_loop().call_later(100, place.content.update, content)
+    assert await backend.read("b", 0, 9) == b"two" and "same disk" in told[0]

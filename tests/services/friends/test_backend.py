@@ -10,12 +10,16 @@ from garage_lite.core.errors import BlockMissing, DiskFull, ObjectLocked
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.vault import is_vault
 from garage_lite.core.net.rpc.session import IncomingStream, RpcReply
+from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.friends import hosting, link, protocol
+from garage_lite.services.friends.record import key_pair
 from garage_lite.services.transfer.mirror.bandwidth import Pacer
 from tests.services.friends.boxes import listed, pack_name
+from tests.sim.harness.loop import SimEntropy
 from tests.waiting import until_async
 
 VERSION = "00" * 26
@@ -194,3 +198,11 @@ async def test_a_malformed_response_fails_the_call(pair, endpoint, reply):
     backend = (await guest.start()).backend()
     with pytest.raises(BackupFailed, match="to friend:host has failed"):
         await (backend.read("a", 0, 9) if endpoint == protocol.READ else listed(backend))
+
+
+async def test_a_forwarded_port_with_nothing_behind_it_is_an_outage_and_no_refusal():
+    async with await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", 0) as server:
+        address, key = TcpAddress(*server.sockets[0].getsockname()), key_pair(bytes(32))
+        with pytest.raises(Unreachable) as failure:
+            await link.dial([address], key.node, key, bytes(32), SimEntropy(0), {})
+    assert not isinstance(failure.value, link.NotKnown)

@@ -8,6 +8,7 @@ interpret the bodies.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from concurrent.futures import Executor
@@ -20,6 +21,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.sockets import describe_socket_error, keep_alive
 from garage_lite.core.ports import Buffer, Entropy
+from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.wire.address import Address, Peer, UnixAddress
 from garage_lite.core.wire.cipher import ciphers
 from garage_lite.core.wire.frames import (
@@ -467,6 +469,29 @@ async def connect(
         f"{peer.address} refused this connection: its rpc_secret is different, or it is not the "
         f"node {peer.node.hex()[:16]}"
     )
+
+
+async def awaits_handshake(address: Address, seconds: float) -> bool:
+    """Return whether a connection that sends nothing stays open for so long, as at a node.
+
+    A port forwarder with nothing behind it closes every connection, which looks like a refusal.
+    """
+    closed = asyncio.Event()
+
+    class Silent(asyncio.Protocol):
+        def connection_lost(self, exc: Exception | None) -> None:
+            closed.set()
+
+    if isinstance(address, UnixAddress):
+        return True
+    try:
+        async with asyncio.timeout(CONNECT_SECONDS):
+            loop = asyncio.get_running_loop()
+            transport, _ = await loop.create_connection(Silent, address.host, address.port)
+    except OSError:
+        return False
+    with contextlib.closing(transport):
+        return not await wait_for_event(closed, seconds)
 
 
 async def _open(address: Address, make: Callable[[], Link], bind_host: str | None) -> Link:

@@ -31,12 +31,6 @@ _UNREADABLE_MAX: Final = 256
 Pause = Callable[[DestinationUnreachable], float]
 
 
-def another_backup(address: str) -> DestinationUnreachable:
-    return DestinationUnreachable(
-        f"{address} now holds another backup. Connect the disk that was there before."
-    )
-
-
 class WaitingBackend(Forwarding):
     """Reads and listings wait through outages. Writes are not repeated."""
 
@@ -83,18 +77,18 @@ class WaitingBackend(Forwarding):
             name == file and low <= offset and end <= high for file, low, high in self._unreadable
         ):
             return b""
-        refusals, has_failed = 0, False
+        refusals = 0
         with self._attempts() as pause:
             while True:
                 try:
                     data = await self.inner.read(name, offset, length)
-                    if data is None and has_failed:
-                        await self._check_same_disk(name)
+                    if not data and not self.is_offsite:
+                        await self._check_disk(name)
                     self._note_read(name, offset, data)
                     return data
                 except DestinationUnreachable as error:
                     is_only_this = isinstance(error, ReadRefused) and await self._reads_other(name)
-                    refusals, has_failed = refusals + 1 if is_only_this else 0, True
+                    refusals = refusals + 1 if is_only_this else 0
                     if refusals >= REFUSALS_MAX:
                         self._unreadable.append((name, offset, end))
                         return b""
@@ -108,18 +102,19 @@ class WaitingBackend(Forwarding):
 
     async def _reads_other(self, name: str) -> bool:
         """Return whether another file, which was read before, can be read now."""
-        for other, offset in reversed(list(self._readable.items())):
-            if other != name:
-                with contextlib.suppress(DestinationUnreachable):
-                    return bool(await self.inner.read(other, offset, 1))
-                break
+        for other, offset in list(self._readable.items()):
+            with contextlib.suppress(DestinationUnreachable):
+                if other != name and await self.inner.read(other, offset, 1):
+                    return True
         return False
 
-    async def _check_same_disk(self, name: str) -> None:
-        """Another disk of a rotation lacks the files, which are not lost for that."""
-        is_known = bool(self._readable.keys() - {name})
-        if not self.is_offsite and is_known and not await self._reads_other(name):
-            raise another_backup(self.address)
+    async def _check_disk(self, name: str) -> None:
+        """A file is not lost just because its disk has dropped out, or another is in its place."""
+        if self._readable.keys() - {name} and not await self._reads_other(name):
+            raise DestinationUnreachable(
+                f"The files in {self.address} can no longer be read. Connect and mount the same"
+                " disk again."
+            )
 
     async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
         """After an outage, the listing starts again, so a file may come more than once."""
