@@ -32,7 +32,7 @@ def _bits(block: BlockHash) -> list[tuple[int, int]]:
 
 
 class BlockHold:
-    """One snapshot's hold. Create it before the snapshot, and `close` it. It never grows."""
+    """One snapshot's hold. Create it before the snapshot, and `close` it."""
 
     def __init__(self, leases: BlockLeases, run: InThread) -> None:
         """`run` must be the single thread that reads the snapshot."""
@@ -41,7 +41,7 @@ class BlockHold:
         self._chosen = bytearray(BACKUP_FILTER_BYTES)
         """A Bloom filter. A false positive only keeps a block until the run has passed it."""
         self._reached: bytes | None = None
-        self._is_closed = False
+        self._is_closed = self._has_started_again = False
         self._lease = contextlib.ExitStack()
         self._lease.enter_context(leases.hold_for_backup(self._holds))
 
@@ -55,11 +55,16 @@ class BlockHold:
         self._on_release()
 
     def choose(self, blocks: Iterable[BlockHash]) -> None:
-        """Note blocks that the run will read. After `release`, they may be gone already."""
-        if self._reached is None:
-            for block in blocks:
-                for index, mask in _bits(block):
-                    self._chosen[index] |= mask
+        """Note blocks that the run will read.
+
+        After `release`, this means that the run starts again, as after making room on a full
+        destination. What is left of the snapshot is then held again.
+        """
+        if self._reached is not None:
+            self._reached, self._has_started_again = None, True
+        for block in blocks:
+            for index, mask in _bits(block):
+                self._chosen[index] |= mask
 
     def release(self, position: bytes) -> None:
         """See `BackupSource.release`."""
@@ -67,8 +72,11 @@ class BlockHold:
             self._reached = position
             self._on_release()
 
-    async def has_released(self, block: BlockHash) -> bool:
-        """Return whether `release` has ended the hold on a block. Raises GarageLiteError."""
+    async def may_have_lapsed(self, block: BlockHash) -> bool:
+        """Return whether the node may have been free to delete a block. Raises GarageLiteError."""
+        return self._has_started_again or await self._is_released(block)
+
+    async def _is_released(self, block: BlockHash) -> bool:
         if self._rows is None or self._reached is None:
             return False
         if not all(self._chosen[index] & mask for index, mask in _bits(block)):
@@ -84,6 +92,6 @@ class BlockHold:
         try:
             if not live_count(await self._run(rows.with_prefix, block_refs_prefix(block))):
                 return False
-            return not (self._is_closed or await self.has_released(block))
+            return not (self._is_closed or await self._is_released(block))
         except (GarageLiteError, OSError):
             return True

@@ -135,7 +135,8 @@ class _RunningNode(SnapshotSource):
                     "The node is still indexing its pack files. Try again when it has"
                     " finished; `garage-lite worker list` shows the progress."
                 ) from error
-            if self._hold is not None and await self._hold.has_released(block):
+            is_deleted = not self._store.local_state(block).live
+            if is_deleted and self._hold is not None and await self._hold.may_have_lapsed(block):
                 raise BackupFailed(
                     "A block had to be read again, and the node no longer has it. Run the backup"
                     " again."

@@ -156,7 +156,8 @@ class BackupSource(Protocol):
 
     async def release(self, position: bytes) -> None:
         """Let the node delete blocks again. From now on, the run reads only blocks that it has
-        passed to `positions`, and none that lies before `position`."""
+        passed to `positions`, and none that lies before `position`. A run that starts again calls
+        `positions` again, and fails if a block has been deleted meanwhile."""
         ...
 
     async def origin(self) -> Origin:

@@ -16,6 +16,7 @@ from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.running import node_source
 from garage_lite.services.backup.snapshot import discard_snapshot
+from garage_lite.services.backup.source import AFTER_ALL_BLOCKS
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
 from tests.services.backup.rpc import Client, serving
 from tests.services.backup.world import (
@@ -222,6 +223,22 @@ async def test_held_blocks_outlast_a_scrub_and_leave_a_disk_that_is_emptied():
             places = {path.split("/")[2] for path, _, _ in host.files.reads}
             assert "new" in places and "data" not in places
     assert await restored(host, into="/restored") == OBJECTS
+
+
+@simulated
+async def test_a_run_that_starts_again_holds_again_and_still_finds_a_lost_block():
+    kept, lost = first_block(content(1)), first_block(content(2))
+    async with SimHost().running() as running, source_of(running) as source:
+        store = running.node.storage.blocks.store
+        await running.put(kept=content(1), lost=content(2))
+        await store.files.delete(lost)
+        await source.begin(FOLDER, None)
+        await source.positions([kept, lost])
+        await source.release(AFTER_ALL_BLOCKS)
+        assert not await store.leases.is_held_by_backup(kept)
+        await source.positions([kept, lost])
+        assert await store.leases.is_held_by_backup(kept)
+        assert await source.blocks([lost]) == [None]
 
 
 @simulated
