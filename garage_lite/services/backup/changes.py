@@ -20,6 +20,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
 
+from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import decode_part_list
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
@@ -52,7 +53,7 @@ _CONTENT_TABLE: Final = {
     VersionKind.MULTIPART: Table.PART_LIST,
     VersionKind.BLOCKS: Table.PAGE,
 }
-_ID_END: Final = 50
+_ID_END: Final = len(rowkeys.pages_prefix(BucketId(bytes(32)), DataId(bytes(VERSION_ID_BYTES))))
 """A content row's key begins with its table, its partition, its bucket and an id."""
 _WHOLE: Final = "whole generation"
 _FILTER_BITS: Final = 20
@@ -101,7 +102,7 @@ async def changes_since_newest(repository: Repository, losses: int) -> Changes |
 
 
 def _prefix_of(key: bytes) -> bytes:
-    return rowkeys.object_prefix_of(key) if key[0] == Table.OBJECT else key[:_ID_END]
+    return rowkeys.object_prefix_of(key) if table_of(key) == Table.OBJECT else key[:_ID_END]
 
 
 def _leads_to(key: bytes, value: bytes) -> list[bytes]:

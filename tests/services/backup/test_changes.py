@@ -19,11 +19,12 @@ from garage_lite.services.backup.repository import keys, pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.staging import Staging
-from tests.services.backup import test_cluster
+from tests.services.backup import cluster_world
 from tests.services.backup.packs import Offsite, pack_with
 from tests.services.backup.round_trip import restored, simulated
 from tests.services.backup.varied_data import MEDIUM, begin_upload, complete, put, write_varied
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, LOCATION, SimHost, content, ignore
+from tests.sim.cases.contents import content_of
 
 
 @pytest.fixture
@@ -116,7 +117,7 @@ async def test_random_changes_give_the_generation_of_a_full_run(seed, small_chun
 @pytest.mark.parametrize("seed", seeds(6))
 @simulated
 async def test_a_cluster_that_changes_during_a_run_loses_nothing(seed, small_chunks):
-    cluster, chance, uploads = await test_cluster.started(), random.Random(seed), []
+    cluster, chance, uploads = await cluster_world.started(), random.Random(seed), []
     one, other = cluster.nodes[:2]
     await other.run(write_varied)
 
@@ -124,14 +125,14 @@ async def test_a_cluster_that_changes_during_a_run_loses_nothing(seed, small_chu
         for _ in range(6):
             await other.run(lambda node: change_something(node, chance, uploads))
 
-    await test_cluster.back_up(one)
+    await cluster_world.back_up(one)
     for moment in (Table.OBJECT, Table.K2V_ITEM):
         await change()
-        assert (await test_cluster.back_up(one, {moment: change})).generation.is_complete
-        await newest(test_cluster.host_of(one), LOCATION)
-    await test_cluster.back_up(one)
-    await test_cluster.back_up(other)
-    found = [await newest(test_cluster.host_of(each), LOCATION) for each in (one, other)]
+        assert (await cluster_world.back_up(one, {moment: change})).generation.is_complete
+        await newest(cluster_world.host_of(one), LOCATION)
+    await cluster_world.back_up(one)
+    await cluster_world.back_up(other)
+    found = [await newest(cluster_world.host_of(each), LOCATION) for each in (one, other)]
     assert found[0] == found[1]
 
 
@@ -208,4 +209,4 @@ async def test_what_a_first_backup_has_sent_is_indexed_and_can_be_restored(monke
     async with other.running() as node:
         bucket = await node.bucket()
         for key in list(objects)[:12]:
-            assert await test_cluster.content_of(node.node, bucket, key.encode()) == objects[key]
+            assert await content_of(node.node, bucket, key.encode()) == objects[key]

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.block.pack_format import pack_path
-from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.buckets import Versioning
@@ -23,15 +22,14 @@ from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup import cluster_source
-from garage_lite.services.backup.create import create
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.running import node_source
 from tests.core.store.world import Bytes
+from tests.services.backup.cluster_world import back_up, host_of, new_node, put, started
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
-from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, content, ignore
+from tests.services.backup.world import content
 from tests.sim.cases.contents import content_of
-from tests.sim.harness.cluster import Cluster, SimNode
+from tests.sim.harness.cluster import SimNode
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.network import LinkConditions
 
@@ -39,73 +37,6 @@ PAST_DELETION = 1500
 """Seconds after which the rows and the blocks of a removed version are gone from every node."""
 CUSTOMER_KEY = CustomerKey(b"k" * 32, base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode())
 long_tier = pytest.mark.tier("simulator")
-
-
-async def started(**options):
-    cluster = Cluster(asyncio.get_running_loop(), 7, **options)
-    await cluster.start()
-    await cluster.nodes[0].run(lambda node: node.buckets.create(global_alias="photos"))
-    return cluster
-
-
-async def put(machine: SimNode, bucket="photos", **objects):
-    async def work(node):
-        found = await node.catalog.find(bucket)
-        for key, data in objects.items():
-            if data is None:
-                await node.objects.delete(found, key.encode())
-            else:
-                await node.objects.put(PutRequest(found, key.encode(), Bytes(data)))
-
-    await machine.run(work)
-
-
-def host_of(machine: SimNode):
-    make_directory_durably(machine.files, "/usb")
-    host = SimHost(machine.files, seed=machine.number)
-    host.clock, host.entropy = machine.clock, machine.running.platform.entropy
-    return host
-
-
-async def back_up(machine: SimNode, before=None, prepare=None):
-    """`before` has an action for the first read of a table, or for that of the "blocks"."""
-    host, actions = host_of(machine), dict(before or {})
-
-    async def note(change):
-        """The node has no schedule."""
-
-    async def work(node):
-        async with node_source(host, node, "attic", "/node/meta", note) as source:
-            rows, blocks, acting = source.rows, source.blocks, asyncio.Lock()
-
-            async def act(moment):
-                async with acting:
-                    if moment in actions:
-                        await actions.pop(moment)()
-
-            async def read_rows(start, end):
-                await act(start[0])
-                return await rows(start, end)
-
-            async def read_blocks(wanted):
-                await act("blocks")
-                return await blocks(wanted)
-
-            source.rows, source.blocks = read_rows, read_blocks
-            if prepare:
-                prepare(source)
-            return await create(host, source, LOCATION, ignore)
-
-    created = await machine.run(work)
-    assert not actions
-    return created
-
-
-async def new_node(machine: SimNode, **options):
-    other = host_of(machine).new_machine()
-    other.write(CONFIG_FILE, CONFIG.encode())
-    await other.restore(**options)
-    return other
 
 
 async def objects_in(machine: SimNode, **options):

@@ -54,6 +54,7 @@ class Scratch:
         self.db = db
         """Use it only in a function that `run` or `write` calls."""
         self.failure: ScratchFailed | None = None
+        self.is_busy = False
         self._run = run
         self._numbers = itertools.count()
 
@@ -73,6 +74,7 @@ class Scratch:
         db = self.db
         if self.failure is None:
             try:
+                self.is_busy = True
                 db.execute(begin)
                 try:
                     result = function(*arguments)
@@ -86,6 +88,8 @@ class Scratch:
                 if not name.startswith((*_DISK_ERRORS, *_DAMAGE_ERRORS)):
                     raise
                 self.failure = ScratchFailed(str(error), name.startswith(_DAMAGE_ERRORS))
+            finally:
+                self.is_busy = False
         raise ScratchFailed(self.failure.cause, self.failure.is_damage)
 
     def query(self, statement: str, *values: Any) -> Awaitable[list[Any]]:
@@ -127,7 +131,9 @@ async def open_scratch(disk: Disk | None = None) -> AsyncIterator[Scratch]:
         db.execute("PRAGMA secure_delete = OFF")
         db.execute(f"PRAGMA cache_size = -{BACKUP_SCRATCH_BYTES // KIB}")
         db.execute(f"PRAGMA soft_heap_limit = {BACKUP_SQLITE_BYTES}")  # for the whole process
+        scratch = Scratch(db, run)
         try:
-            yield Scratch(db, run)
+            yield scratch
         finally:
-            db.interrupt()  # A cancelled job does not wait for a long query.
+            if scratch.is_busy:  # A cancelled job does not wait for a long query.
+                db.interrupt()
