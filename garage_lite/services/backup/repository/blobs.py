@@ -513,6 +513,8 @@ class BlobWriter:
     def __init__(self, blobs: Blobs, random: Random) -> None:
         self.blobs, self._random = blobs, random
         self.written_bytes = self._held_bytes = 0
+        self.uncached: dict[bytes, StoredBlock] = {}
+        """A new manifest, which the cache must not hold, until it has its second copy."""
         self._listed: dict[bytes, bytes] = {}
         """The name of the pack that each pending blob of an index file describes."""
         self._open: dict[Kind, PackBuilder] = {}
@@ -540,6 +542,8 @@ class BlobWriter:
             await self.add(kind, name, stored)
         if is_cached:
             await blobs.cache_metadata(name, stored)
+        elif kind is Kind.METADATA:
+            self.uncached[name] = stored
         return name
 
     async def _has_good_copy(self, blob: bytes) -> bool:

@@ -58,7 +58,7 @@ async def store_twice(writer: BlobWriter, generations: Iterable[Generation]) -> 
     blobs = writer.blobs
 
     async def read(blob: bytes) -> tuple[bytes, StoredBlock | None]:
-        return blob, await any_copy(blobs, blob)
+        return blob, writer.uncached.get(blob) or await any_copy(blobs, blob)
 
     await writer.flush()
     await need_twice(blobs, generations)
@@ -72,6 +72,7 @@ async def store_twice(writer: BlobWriter, generations: Iterable[Generation]) -> 
                         for (name,) in await blobs.scratch.query(_PACKS_WITH, blob):
                             await blobs.forget(name, [blob])
         await writer.flush()
+    writer.uncached.clear()
 
 
 async def has_lost_a_copy(blobs: Blobs, root: Root) -> bool:
