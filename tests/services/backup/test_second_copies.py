@@ -15,7 +15,6 @@ from garage_lite.services.backup.repository.retention import Retention
 from tests.services.backup.independent_reader import Reader
 from tests.services.backup.packs import commit_once, fewest_metadata_copies
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.test_format import files_of
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.cases.contents import content_of
 
@@ -47,7 +46,7 @@ async def with_history(location, states=STATES):
 async def harmed_backups(host, location):
     """Yield the files after each harm to each of them, and the objects that each generation must
     still have."""
-    files = files_of(host)
+    files = {path.removeprefix(f"{FOLDER}/"): data for path, data in host.contents(FOLDER).items()}
     async with open_repository(host, location) as repository:
         statement = "SELECT name, blob FROM blobs JOIN packs ON id = pack WHERE kind = 0"
         data = await repository.blobs.scratch.query(statement)
