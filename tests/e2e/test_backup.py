@@ -449,8 +449,8 @@ def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path
         wait_for_node(box)
         with opened(browser) as (page, _):
             log_in(page, box, NEW_PASSWORD)
-            expect(page.get_by_role("link", name="Backups", exact=True)).to_be_visible()
-            page.goto(f"{box.url}/#/settings/backups")
+            expect(page.get_by_text("backups and alerts are off")).to_be_visible()
+            page.get_by_role("link", name="Backups", exact=True).click()
             expect(page.get_by_text("This node is a trial restore")).to_be_visible()
             look(page, "backup-trial")
             press(page, "Make it the real node")

@@ -58,10 +58,11 @@ export function progressOf({ state, progress }) {
 /** Another node may back a cluster up, so a member without backups gets only a hint. */
 export function BackupSummary({ status, isCluster }) {
   const places = usePlaces(status);
+  const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
+  if (status?.isTrialRestore) return html`<${Notice} kind="warn" action=${link}>${t("backup.trial")}<//>`;
   if (!status || status.unavailableReason) return null;
   const { destinations, lastGood } = status;
   if (!destinations.length && !lastGood) {
-    const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
     return html`<${Notice} kind=${isCluster ? "" : "warn"} action=${link}>${t(isCluster ? "backup.none_in_cluster" : "backup.none_hint")}<//>`;
   }
   return html`<section class="card stack"><div class="spread"><h2>${t("backup.title")}</h2><a href=${to("settings")}>${t("backup.manage")}</a></div>
