@@ -170,12 +170,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("set_quota")
             yield RemedyAction("expire_old")
             yield RemedyAction("add_node")
-        case ConditionKind.BACKUP_OVERDUE if "because" in condition.detail:
-            is_paused = condition.detail["because"] == "paused"
-            yield RemedyAction("resume_backup" if is_paused else "follow_backup")
         case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
-            is_folder = condition.detail.get("path", "/").startswith("/")
-            yield RemedyAction("check_backup" if is_folder else "check_offsite_backup")
+            yield RemedyAction(_backup_action(condition))
         case ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED:
             yield RemedyAction("confirm_passphrase")
         case ConditionKind.MIRROR_BEHIND:
@@ -348,3 +344,10 @@ def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
         body = {"version": situation.layout_version, "allowMissingData": allow}
         call = AdminCall("ClusterLayoutSkipDeadNodes", body)
         yield RemedyAction("give_up_data" if allow else "skip_dead", (call,), is_final=True)
+
+
+def _backup_action(condition: HealthCondition) -> str:
+    if cause := condition.detail.get("because"):
+        return "resume_backup" if cause == "paused" else "follow_backup"
+    is_folder = condition.detail.get("path", "/").startswith("/")
+    return "check_backup" if is_folder else "check_offsite_backup"

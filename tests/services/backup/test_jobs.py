@@ -8,6 +8,8 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
+from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.events import _adds_news
 from garage_lite.core.limits import BACKUP_JOBS_MAX
 from garage_lite.services.backup import priorities, remote
 from garage_lite.services.backup.create import create
@@ -16,7 +18,7 @@ from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from tests.services.backup.round_trip import first_block, simulated
-from tests.services.backup.rpc_client import Client
+from tests.services.backup.rpc import Client
 from tests.services.backup.schedules import (
     DAY,
     FRIEND,
@@ -282,7 +284,7 @@ async def test_a_long_first_backup_ends_the_alert_of_an_outage(monkeypatch):
 
 @pytest.mark.tier("medium")
 @simulated
-async def test_a_run_ends_when_its_estimate_says(monkeypatch):
+async def test_the_blocks_are_copied_when_the_estimate_says(monkeypatch):
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
     async with serving(SimHost()) as (node, service):
         await node.put(a=content(1, blocks=200))
@@ -292,7 +294,7 @@ async def test_a_run_ends_when_its_estimate_says(monkeypatch):
         await asyncio.sleep(0.8 * left_s)
         assert service.progress.phase == "blocks"
         await asyncio.sleep(0.2 * left_s + 10)
-        assert service.record.schedule.objects == 1
+        assert (await service.generations(FOLDER))["generations"][0]["isComplete"]
 
 
 @pytest.mark.tier("medium")
@@ -319,3 +321,13 @@ async def test_a_run_interrupts_a_verification_which_then_ends():
         assert service.state_of(FRIEND) == "running"
         await assert_finishes(service, box)
         assert service.record.find(FRIEND).verification[1:] == (None, False)
+
+
+def test_the_overdue_alert_is_renewed_when_its_cause_is_no_longer_true():
+    def overdue(**cause):
+        return HealthCondition(ConditionKind.BACKUP_OVERDUE, "n", {"path": FOLDER, **cause})
+
+    paused, running = overdue(because="paused"), overdue(because="running")
+    assert (paused.topic, paused.key) == ("backup_overdue_paused", overdue().key)
+    assert _adds_news(paused, overdue()) and _adds_news(overdue(), running)
+    assert not _adds_news(running, paused) and not _adds_news(paused, paused)
