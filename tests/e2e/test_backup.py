@@ -419,6 +419,14 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
         guest.keyboard.press("Escape")
         expect(guest.get_by_text("History: 2 backups")).to_be_visible(**SLOW)
 
+        press(host, "Copy to a disk")
+        expect(host.get_by_role("radio", name="WD Elements")).to_be_checked()
+        look(host, "friend-export")
+        schedule(host)
+        expect(host.get_by_text("The copy is complete")).to_be_visible(**SLOW)
+        until(lambda: host_machine.disks["sdb"].mounted is None)
+        assert (tmp_path / "usb/garage-lite-backups/friend-anna/garage-lite-backup").exists()
+
 
 def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path):
     with contextlib.ExitStack() as stack:

@@ -9,6 +9,7 @@ from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.services.backup.opening import NoBackup, claim_repository, describe
+from garage_lite.services.backup.passphrase_change import change_without_node, visitor
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
@@ -157,6 +158,21 @@ async def test_a_rolled_back_deleted_or_replaced_backup_needs_force(w):
         await w.backend.write(name, [old[name]])
     with pytest.raises(BackupFailed, match="was replaced"):
         await back_up(w.machine, SECOND, w.location, me)
+
+
+@pytest.mark.tier("slow")
+async def test_a_passphrase_is_changed_without_the_node_unless_that_is_writing(w):
+    claimant, changed = await visitor(w.machine, w.location), replace(w.location, passphrase="new")
+    async with claim_repository(w.machine, w.location, w.me):
+        with pytest.raises(BackupFailed, match="in use"):
+            await change_without_node(w.machine, w.location, claimant, "new")
+    await change_without_node(w.machine, w.location, claimant, "new")
+    with pytest.raises(BackupFailed, match="does not open"):
+        await describe(w.machine, w.location)
+    for name in (ROOT, ROOT_COPY):
+        await w.backend.remove(name)
+    await back_up(w.machine, SECOND, changed, w.me)
+    assert (await verified(w.machine, changed)).damage.count == 0
 
 
 async def test_altered_data_is_noted_and_repaired(w):
