@@ -60,7 +60,6 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.executor import ThreadPool
-from garage_lite.core.health.backups import TrialRestore
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.health.losses import Loss, LossKind
@@ -137,7 +136,8 @@ class Platform:
     """Remembers the data directories that have hung during this start."""
     card_dir: str | None = None
     """An appliance's own directory."""
-    trial_restore: TrialRestore | None = None
+    is_trial_restore: bool = False
+    """Whether the node is only a copy, which must not act in the name of the original."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,7 +95,7 @@ def _node_facts(node: Node, mesh: Mesh) -> NodeFacts:
         site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
         site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
         file_system_warnings=node.platform.file_system_warnings,
-        is_trial_restore=node.platform.trial_restore is not None,
+        is_trial_restore=node.platform.is_trial_restore,
     )
 
 

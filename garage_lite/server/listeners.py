@@ -117,7 +117,7 @@ async def open_listeners(
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
-        if node.platform.trial_restore is None:
+        if not node.platform.is_trial_restore:
             await stop.enter_async_context(in_background(deliver_events(admin)))
         await stop.enter_async_context(in_background(watch_smart(node.disks, console.privileged)))
         _serve_peers(node, mesh, https, source, admin)

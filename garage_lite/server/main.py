@@ -58,7 +58,7 @@ from garage_lite.server.volumes import (
     warn_of_file_systems,
 )
 from garage_lite.services.alerts.dispatcher import Dispatcher
-from garage_lite.services.backup.host import Host, trial_restore
+from garage_lite.services.backup.host import Host, is_trial_restore
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -253,7 +253,7 @@ async def serving(
     listeners open. Raises GarageLiteError or OSError.
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
-    if trial := await asyncio.to_thread(trial_restore, Host(), config):
+    if trial := await asyncio.to_thread(is_trial_restore, Host(), config):
         log.warning("%s", IS_TRIAL)
         config = _isolated(config)
     settings, discovery = mesh_settings(config), _discovery(config)
@@ -269,7 +269,7 @@ async def serving(
     platform = Platform(
         files, clock, entropy, pause, cluster, clocks.shared_us, file_system_warnings=warnings
     )
-    platform = replace(platform, survey=survey, card_dir=card_dir, trial_restore=trial)
+    platform = replace(platform, survey=survey, card_dir=card_dir, is_trial_restore=trial)
     async with (
         watching_trial() as update_final,
         running_node(config, key, replace(platform, update_final=update_final)) as node,

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import Enum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
@@ -57,14 +56,6 @@ _ONE_GENERATION: Final = (1, 0, 0, 0)
 
 class PassphraseRequired(InvalidArgument):
     """The destination is encrypted, and its passphrase is missing or wrong."""
-
-
-class TrialRestore(Enum):
-    """Why a restored node is only a copy, which must not act in the name of the original."""
-
-    REQUESTED = "requested"
-    BESIDE = "beside"
-    """It was restored beside the original. A command may still start its backups."""
 
 
 IS_TRIAL: Final = coded(

@@ -13,7 +13,7 @@ import copy
 import json
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -52,7 +52,6 @@ _MEMBER_SETTINGS: Final = (
 )
 _FORMER_SECRET: Final = "former rpc_secret"
 """The entry that marks the result of `for_new_cluster`."""
-_FORMER_MEMBERS: Final = "former members"
 Table = dict[str, Any]
 
 
@@ -109,9 +108,7 @@ class Plan:
         return f"garage-lite -c {shlex.quote(self.config_file or '')} server"
 
 
-def for_new_cluster(
-    host: Host, settings: Mapping[str, Any], members: Sequence[str] = ()
-) -> dict[str, Any]:
+def for_new_cluster(host: Host, settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return a cluster member's settings with a new key and secret, and without its peers.
 
     The old members may still exist. They must neither find nor accept the restored node, whose
@@ -130,7 +127,7 @@ def for_new_cluster(
             table["rpc_admission"] = "explicit"
         saved[CONFIG_NAME] = _toml(table)
     files = {name: base64.b64encode(content).decode() for name, content in saved.items()}
-    return {**settings, "files": files, _FORMER_SECRET: former, _FORMER_MEMBERS: members}
+    return {**settings, "files": files, _FORMER_SECRET: former}
 
 
 def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -> Plan:
@@ -156,16 +153,15 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
                 )
             # As a plain node, so that the copy takes none of an appliance's own files.
             kind = "file" if settings["kind"] == "appliance" else settings["kind"]
-            original = plan
             plan = plan_restore(
                 host, {**settings, "kind": kind}, replace(wanted, config_file=beside)
             )
-            if not wanted.is_trial:
-                _mark_beside(host, plan, original, settings)
             same = "addresses" if is_new else "id and addresses"
             plan.notes.append(
                 f"{config_file} and its node are unchanged. This copy has the same {same}, so do"
                 " not run both."
+                + " With --trial, a copy can't harm your backups."
+                * (not wanted.is_trial)
             )
             return plan
         if is_new:
@@ -188,19 +184,6 @@ def plan_restore(host: Host, settings: Mapping[str, Any], wanted: Destination) -
             " trial, it takes over the old cluster's backups."
         )
     return plan
-
-
-def _mark_beside(host: Host, plan: Plan, other: Plan, settings: Mapping[str, Any]) -> None:
-    """Make the copy a trial if the node that is configured here is its original."""
-    try:
-        node = read_whole(host.files, f"{other.metadata_dir}/{PUBLIC_NAME}", MIB)
-    except PermissionError:  # Then the copy can't tell either when the original is gone.
-        node = plan.node
-    if node and (node == plan.node or node.hex() in settings.get(_FORMER_MEMBERS, ())):
-        lines = node.hex(), other.metadata_dir, host.resolve(other.config_file or "/")
-        marker = "\n".join(lines).encode(errors="surrogateescape")
-        plan.files[f"{plan.metadata_dir}/{TRIAL_MARKER}"] = marker
-        plan.notes.append(IS_TRIAL)
 
 
 def _refuse_peers(host: Host, table: Table, config_file: str, former_secret: str) -> None:

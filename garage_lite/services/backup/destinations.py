@@ -21,7 +21,6 @@ from garage_lite.core.health.backups import (
     BackupRecord,
     BackupSchedule,
     FailedRun,
-    TrialRestore,
 )
 from garage_lite.core.limits import (
     BACKUP_BORROWED_BYTES,
@@ -70,25 +69,11 @@ class Destinations:
         self.disks.keep_only(self.addresses())
         self._readers: dict[str, Readers] = {}
         self._recording = asyncio.Lock()
-        self.held = self._of_the_original() if node.platform.trial_restore else set[str]()
-        """The destinations whose jobs are off, because this node is a trial restore."""
 
-    def _of_the_original(self) -> set[str]:
-        from garage_lite.services.backup.history import ancestry_of
-
-        restored_ms = next(iter(ancestry_of(self.node.state.get).made_ms), None)
-        is_requested = self.node.platform.trial_restore is TrialRestore.REQUESTED
-        return {
-            each.address
-            for each in self.record.destinations
-            if is_requested or restored_ms is None or each.since_ms <= restored_ms
-        }
-
-    def release(self, address: str | None) -> None:
-        """The owner has asked for jobs that a trial restore holds back. Raises CallerError."""
-        if self.node.platform.trial_restore is TrialRestore.REQUESTED:
+    def refuse_in_trial(self) -> None:
+        """Raise CallerError if this node is a trial restore, whose jobs are off."""
+        if self.node.platform.is_trial_restore:
             raise NotAllowedHere(IS_TRIAL)
-        self.held.difference_update(self.chosen(address))
 
     # --- the record
 

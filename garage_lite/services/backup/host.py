@@ -12,16 +12,14 @@ from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
 from garage_lite.config import Config
-from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.lock import locked, try_lock
 from garage_lite.core.disk.monitor import Disk
-from garage_lite.core.errors import DataDirError, DiskNotResponding
+from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.executor import ThreadPool
-from garage_lite.core.health.backups import TRIAL_MARKER, TrialRestore
-from garage_lite.core.net.rpc.identity import read_node_id
+from garage_lite.core.health.backups import TRIAL_MARKER
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.services.backup.errors import BackupFailed, BackupInUse
 from garage_lite.system import SystemClock, SystemEntropy
@@ -221,19 +219,6 @@ async def threads(
             await (closed if disk is None else disk.wait(closed))
 
 
-def trial_restore(host: Host, config: Config) -> TrialRestore | None:
-    """This blocks. A copy beside the original is a trial until it takes the original's place."""
-    marker = read_whole(host.files, f"{config.metadata_dir}/{TRIAL_MARKER}", 1 << 16)
-    if marker is None:
-        return None
-    if len(lines := marker.decode(errors="surrogateescape").splitlines()) != 3:
-        return TrialRestore.REQUESTED
-    node, directory, config_file = lines
-    own = map(host.resolve, (config.metadata_dir, config.source or "/"))
-    if not {directory, config_file}.isdisjoint(own):
-        return None
-    try:
-        original = read_node_id(host.files, directory)
-    except (OSError, DataDirError):  # It may well be there.
-        return TrialRestore.BESIDE
-    return TrialRestore.BESIDE if original and original.hex() == node else None
+def is_trial_restore(host: Host, config: Config) -> bool:
+    """This blocks."""
+    return host.files.exists(f"{config.metadata_dir}/{TRIAL_MARKER}")

@@ -123,7 +123,7 @@ async def restore(
         try:
             settings = await settings_of(repository, generation)
             if generation.members:
-                settings = for_new_cluster(host, settings, generation.members)
+                settings = for_new_cluster(host, settings)
             plan = await run(plan_restore, host, settings, destination)
             plan.notes += restore_notes(generation)
             secrets = f"{plan.metadata_dir}/{SECRETS_NAME}"

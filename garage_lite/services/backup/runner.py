@@ -98,8 +98,8 @@ class Runner:
     @property
     def is_paused(self) -> bool:
         schedule = self._known.record.find(self.address)
-        is_held = self.address in self._known.held
-        return is_held or (schedule is not None and schedule.paused_ms is not None)
+        is_trial = self._known.node.platform.is_trial_restore
+        return is_trial or (schedule is not None and schedule.paused_ms is not None)
 
     @property
     def state(self) -> str:

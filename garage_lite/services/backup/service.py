@@ -25,7 +25,6 @@ from garage_lite.core.health.backups import (
     BackupSchedule,
     Progress,
     ScheduleOptions,
-    TrialRestore,
 )
 from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.node import Node
@@ -108,7 +107,7 @@ class BackupService(Destinations):
     @property
     def refusal(self) -> str | None:
         """The reason why this node can't be backed up, or None."""
-        if self.node.platform.trial_restore is TrialRestore.REQUESTED:
+        if self.node.platform.is_trial_restore:
             return IS_TRIAL
         return None if self.node.layout.history.current.ready else NO_LAYOUT
 
@@ -123,7 +122,7 @@ class BackupService(Destinations):
                 _overdue_because(each, now_ms),
             )
             for each in self.record.destinations
-            if each.address not in self.held
+            if not self.node.platform.is_trial_restore
         )
 
     # --- uses besides the schedule
@@ -219,7 +218,7 @@ class BackupService(Destinations):
             return is_there
 
         try:
-            if not await asyncio.to_thread(remove) and self.node.platform.trial_restore is None:
+            if not await asyncio.to_thread(remove) and not self.node.platform.is_trial_restore:
                 raise NotAllowedHere("This node is not a trial restore.")
         except OSError as error:
             raise StorageFailed(f"{directory} can't be written: {error.strerror}.") from error
@@ -276,7 +275,6 @@ class BackupService(Destinations):
                 return plan.applied(record, now_ms).changed(address, **fields)
 
             await self.store(change)
-            self.held.discard(address)
             if run is None and old is not None and old.generations:
                 self.disks.forget(address)
             if old is not None and old.bandwidth != fields["bandwidth"]:
@@ -367,7 +365,7 @@ class BackupService(Destinations):
     # --- requests
 
     def _unpaused(self, address: str | None) -> list[Runner]:
-        self.release(address)
+        self.refuse_in_trial()
         chosen = [self.dispatcher.runner(each) for each in self.chosen(address)]
         if all(each.is_paused for each in chosen):
             which = "All backups are" if address is None else f"Backups into {address} are"
@@ -395,7 +393,7 @@ class BackupService(Destinations):
         """Pause or resume the jobs of one destination or all. Raises GarageLiteError."""
         chosen, paused_ms = self.chosen(address), self.host.clock.now_ms() if is_paused else None
         if not is_paused:
-            self.release(address)
+            self.refuse_in_trial()
 
         def change(record: BackupRecord) -> BackupRecord:
             for each in record.destinations:

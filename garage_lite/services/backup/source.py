@@ -41,7 +41,7 @@ from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
-from garage_lite.core.health.backups import IS_TRIAL, BackupRecord, GoodBackup, TrialRestore
+from garage_lite.core.health.backups import IS_TRIAL, BackupRecord, GoodBackup
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
@@ -60,7 +60,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
 from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved, ancestry_of
-from garage_lite.services.backup.host import Host, InThread, threads, trial_restore
+from garage_lite.services.backup.host import Host, InThread, is_trial_restore, threads
 from garage_lite.services.backup.left_out import BucketChanges, choose, listed, own_buckets
 from garage_lite.services.backup.location import Ancestry, Claimant, Seen
 from garage_lite.services.backup.mounts import (
@@ -187,7 +187,7 @@ def claimant_of(
     members: Sequence[NodeId] = (),
 ) -> Claimant:
     """This blocks. Raises BackupFailed for a node that must write no backup."""
-    if (trial := trial_restore(host, config)) is TrialRestore.REQUESTED:
+    if is_trial_restore(host, config):
         raise BackupFailed(IS_TRIAL)
     return Claimant(
         Owner(key.node.hex(), store_id.hex()),
@@ -195,7 +195,7 @@ def claimant_of(
         known_mounts(host, config.metadata_dir),
         tuple(member.hex() for member in members),
         known_roots(host, config.metadata_dir),
-        ancestry=Ancestry() if trial else ancestry,
+        ancestry=ancestry,
     )
 
 

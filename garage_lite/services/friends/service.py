@@ -102,11 +102,11 @@ class Friends:
         self.by_name: dict[str, Friendship] = {}
         for friend in self._records.values():
             self._start(friend)
-        if node.platform.trial_restore is None:
+        if not node.platform.is_trial_restore:
             mesh.serve_other_networks(self)
 
     def _refuse_in_trial(self) -> None:
-        if self._node.platform.trial_restore is not None:
+        if self._node.platform.is_trial_restore:
             raise InvalidArgument(IS_TRIAL)
 
     async def stop(self) -> None:
@@ -122,7 +122,7 @@ class Friends:
         if friend.last_restore != self._node.state.get(RESTORED_STATE):
             friend = replace(friend, expires_ms=0)
         made = self.by_name[friend.name] = Friendship(friend, self._node, self._hello, self._learn)
-        if self._node.platform.trial_restore is None:
+        if not self._node.platform.is_trial_restore:
             made.tasks.spawn(made.links.run())
         else:
             made.links.error = Unreachable(IS_TRIAL)

@@ -7,18 +7,14 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import CallerError, InvalidArgument
-from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions, TrialRestore
+from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
 from garage_lite.services.backup.continuing import scheduled_address
-from garage_lite.services.backup.destination import Destination
-from garage_lite.services.backup.host import trial_restore
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase_change import change_without_node, visitor
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, encode_root, parse_root
-from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.secret_file import Secrets
-from tests.services.backup import world
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     DAY,
@@ -34,12 +30,9 @@ from tests.services.backup.schedules import (
     serving,
 )
 from tests.services.backup.world import (
-    CONFIG_FILE,
     FOLDER,
-    LOG_FILE_BYTES,
     SimHost,
     content,
-    ignore,
 )
 
 OLD, NEW = (Location(FOLDER, words, encrypt=True) for words in (WORDS, OTHER_WORDS))
@@ -258,27 +251,3 @@ async def test_a_trial_writes_nothing_until_it_is_made_the_real_node():
         assert other.contents("/usb") != before[0]
         with pytest.raises(CallerError, match="not a trial"):
             await service.end_trial()
-
-
-@medium
-@simulated
-async def test_a_copy_beside_the_original_starts_no_backup_by_itself(monkeypatch):
-    box = Box()
-    host = await with_schedules(box)
-    beside = Destination(CONFIG_FILE, "/srv/copy", may_leave_config=True)
-    done = await restore(host, Location(FOLDER), beside, ignore, log_file_bytes=LOG_FILE_BYTES)
-    monkeypatch.setattr(world, "CONFIG_FILE", done.plan.config_file)
-    host.clock.skew_us = DAY * 10**6
-    before = host.contents(FOLDER), dict(box.stored)
-    async with serving(host, box) as (_, service):
-        await service.set_schedule("/usb/own", HOUR, False, ScheduleOptions(add=True))
-        await asyncio.sleep(120)
-        assert (host.contents(FOLDER), box.stored) == before
-        assert service.record.find("/usb/own").good_ms
-        await run_all(service, FOLDER)
-        assert host.contents(FOLDER) != before[0] and box.stored == before[1]
-    config = host.config()
-    assert trial_restore(host, config) is TrialRestore.BESIDE
-    assert trial_restore(host, replace(config, source=CONFIG_FILE)) is None
-    host.files.rename("/node/meta", "/node/meta.old")
-    assert trial_restore(host, config) is None

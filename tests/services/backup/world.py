@@ -18,7 +18,7 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.create import create
 from garage_lite.services.backup.destination import Destination
-from garage_lite.services.backup.host import Host, trial_restore
+from garage_lite.services.backup.host import Host, is_trial_restore
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import describe, open_repository
 from garage_lite.services.backup.repository.pack import path_of
@@ -177,7 +177,7 @@ class SimHost(Host):
         config = self.config()
         key = load_or_create_node_key(self.files, config.metadata_dir, self.entropy)
         platform = Platform(self.files, self.clock, self.entropy)
-        platform = replace(platform, trial_restore=trial_restore(self, config))
+        platform = replace(platform, is_trial_restore=is_trial_restore(self, config))
         async with running_node(config, key, platform, LOG_FILE_BYTES) as node:
             await node.layout.use_single_node(1 << 30)
             yield Running(self, node)
