@@ -28,6 +28,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.health.backups import CLUSTER_STATE_NAMES
+from garage_lite.core.health.losses import Loss
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.rowkeys import Table, object_prefix_of, partition_of_row, table_of
@@ -39,7 +40,7 @@ from garage_lite.core.table.specs import bloom_prefix_of
 from garage_lite.core.tasks import CONCURRENCY_MAX, gather_or_cancel
 from garage_lite.node import Node
 from garage_lite.services.backup.cluster_keys import collect_keys
-from garage_lite.services.backup.history import ADVICE
+from garage_lite.services.backup.history import ADVICE, own_losses
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.location import Claimant
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -78,10 +79,13 @@ class ClusterSource(LocalSource):
         await super().begin(address, mount)
         self._notice_losses()
 
+    def _losses(self) -> list[Loss]:
+        return own_losses(reportable(self._node.losses.open), self._node.tables.durable().get)
+
     def _notice_losses(self) -> None:
         """A loss counts if it is there when the run begins or when it ends."""
         node, peers = self._node, self._node.cluster.peers
-        own = self._parts.history.describe(0, reportable(node.losses.open))[1]
+        own = self._parts.history.describe(0, self._losses())[1]
         self._own_losses = own or self._own_losses
         if isinstance(peers, Mesh):
             for member in set(node.layout.history.nodes()) - {node.key.node}:
@@ -107,7 +111,7 @@ class ClusterSource(LocalSource):
                 "Too few nodes were reachable to find every acknowledged write in the consistency"
                 f" mode {node.config.consistency_mode}. Start the nodes that are offline"
             )
-        return self._origin(parts.history.describe(0, reportable(node.losses.open))[0], problems)
+        return self._origin(parts.history.describe(0, self._losses())[0], problems)
 
     # --- rows
 

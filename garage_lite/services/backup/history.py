@@ -17,9 +17,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, UNACCEPTED, BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Alias, Bucket
+from garage_lite.core.model.guests import is_guest_bucket
+from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.services.backup.location import Ancestry
 from garage_lite.services.backup.repository.root import Generation
 
@@ -110,6 +114,27 @@ class NodeHistory:
         causes = "; ".join(": ".join([_words(loss), *loss.details[:1]]) for loss in losses)
         problem = f"{UNACCEPTED} ({causes}). {ADVICE}"
         return history, [problem] if losses else []
+
+
+def own_losses(found: Sequence[Loss], get_row: Callable[[bytes], bytes | None]) -> list[Loss]:
+    """Leave out missing blocks that only the files of friends need, which no backup has."""
+
+    def is_guest(name: str) -> bool:
+        try:
+            alias = get_row(catalog_row(Table.ALIAS, name.encode()))
+            bucket = alias and Alias.decode(alias).target.value
+            row = bucket and get_row(catalog_row(Table.BUCKET, bucket))
+            return bool(bucket and row and is_guest_bucket(Bucket.decode(BucketId(bucket), row)))
+        except StorageFailed:
+            return False
+
+    return [
+        loss
+        for loss in found
+        if loss.kind is not LossKind.MISSING_BLOCKS
+        or not 0 < loss.object_count == len(loss.objects)
+        or not all(map(is_guest, {each.partition("/")[0] for each in loss.objects}))
+    ]
 
 
 def _words(loss: Loss) -> str:

@@ -59,7 +59,13 @@ from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.cluster_keys import collect_keys
-from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved, ancestry_of
+from garage_lite.services.backup.history import (
+    UNREADABLE_ADVICE,
+    NodeHistory,
+    Saved,
+    ancestry_of,
+    own_losses,
+)
 from garage_lite.services.backup.host import Host, InThread, is_trial_restore, threads
 from garage_lite.services.backup.left_out import BucketChanges, choose, listed, own_buckets
 from garage_lite.services.backup.location import Ancestry, Claimant, Seen
@@ -428,7 +434,8 @@ class SnapshotSource(LocalSource, SnapshotRows):
             self._key_ids, lacking = await self._run(
                 collect_keys, parts.host, parts.config, records, self._settings
             )
-        history, losses = parts.history.describe(metadata.rows.sequence, parts.history.losses())
+            found = await self._run(own_losses, parts.history.losses(), metadata.rows.get)
+        history, losses = parts.history.describe(metadata.rows.sequence, found)
         self._begun = metadata, self._origin(history, [*metadata.damage, *lacking, *losses])
 
     async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:

@@ -15,6 +15,7 @@ from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.source import stopped_node
+from garage_lite.services.friends.hosting import prepare_bucket
 from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
@@ -309,3 +310,30 @@ async def test_incomplete_runs_are_soon_not_retried_until_the_loss_is_accepted(m
         await node.node.workers.losses.accept(set(LossKind))
         await asyncio.sleep(120)
         assert node.service.record.find(FOLDER).failure is None
+
+
+@either_state
+@pytest.mark.parametrize(
+    ("names", "count", "is_complete"),
+    [
+        (["friend-anna/lock"], 1, True),
+        (["friend-anna/lock"], 2, False),
+        (["friend-anna/lock", "photos/a"], 2, False),
+        ([], 0, False),
+    ],
+    ids=["only a friend's", "not all named", "also own", "unknown"],
+)
+@pytest.mark.tier("medium")
+@simulated
+async def test_blocks_that_only_a_friend_misses_leave_the_hosts_backup_complete(
+    is_running, names, count, is_complete
+):
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(**NEW)
+        await prepare_bucket(node.node, "anna", 10**7)
+        await node.node.workers.stop()  # They would find that no block is missing.
+        await node.node.losses.record(Loss(LossKind.MISSING_BLOCKS, 1, (), (*names,), count, True))
+        created = await node.back_up() if is_running else None
+    created = created or await back_up(host, False)
+    assert created.generation.is_complete == is_complete
