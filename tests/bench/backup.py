@@ -1,15 +1,13 @@
-"""Measures encrypted backups against their targets.
+"""Measures a first encrypted backup and a full restore. backup_targets.py has the other loads.
 
     python -m tests.bench.backup DIRECTORY cpu --megabytes 1000
     python -m tests.bench.backup DIRECTORY link --megabytes 400
     python -m tests.bench.backup DIRECTORY scale --objects 100000 1000000
-    python -m tests.bench.backup DIRECTORY busy cluster --objects 10000
+    python -m tests.bench.backup DIRECTORY cluster --objects 10000
 
 cpu     a first backup and a full restore of 200 KB objects take at most restic's CPU time
 link    a backup to a friend over 200 ms and 50 Mbps uses 85 % of the link
-scale   the node stays within 128 MiB, and the time grows linearly; and a run after 1 % of the
-        objects changed sends at most 1.3 times their bytes, plus 5 MB
-busy    the node's memory with 100 large uploads at once, without and with a backup
+scale   the node stays within 128 MiB, and the time grows linearly
 cluster the time and memory of a backup by one of three nodes
 
 DIRECTORY must not exist, and is removed afterwards.
@@ -19,7 +17,6 @@ import argparse
 import asyncio
 import contextlib
 import os
-import random
 import resource
 import shutil
 import subprocess
@@ -45,8 +42,10 @@ from tests.waiting import until
 LARGE_BYTES = 200_000
 SMALL_BYTES = 4000
 """Too large to be stored inline, so every object has a block."""
+FOLDER_OBJECTS = 1000
 LINK_MBPS = 50
-PASSPHRASES = dict.fromkeys(("GARAGE_BACKUP_PASSPHRASE", "RESTIC_PASSWORD"), "of a benchmark")
+PASSPHRASE = "the passphrase of a benchmark, and of nothing else"
+PASSPHRASES = dict.fromkeys(("GARAGE_BACKUP_PASSPHRASE", "RESTIC_PASSWORD"), PASSPHRASE)
 
 
 def new_node(directory):
@@ -54,22 +53,32 @@ def new_node(directory):
     return NodeProcess(directory)
 
 
-def fill(node, numbers, size, files=None):
-    """Store random objects in a stopped node, and the same in the directory `files`."""
+def key_of(number):
+    return f"{number // FOLDER_OBJECTS:04}/{number:08}"
+
+
+def opened(node):
+    """Run a stopped node in this process, without its listeners and its schedules."""
     config = load(str(node.config), GlobalFlags())
     platform = Platform(LocalFiles(), SystemClock(), SystemEntropy())
     key = load_or_create_node_key(platform.files, config.metadata_dir, platform.entropy)
+    return running_node(config, key, platform)
+
+
+def fill(node, numbers, size, files=None):
+    """Store random objects in a stopped node, and the same in the directory `files`."""
     numbers = iter(numbers)
 
     async def put_some(running, bucket):
         for number in numbers:
-            name, content = f"object-{number:08}", os.urandom(size)
+            name, content = key_of(number), os.urandom(size)
             await running.objects.put(PutRequest(bucket, name.encode(), Bytes(content)))
             if files is not None:
+                (files / name).parent.mkdir(parents=True, exist_ok=True)
                 (files / name).write_bytes(content)
 
     async def put_all():
-        async with running_node(config, key, platform) as running:
+        async with opened(node) as running:
             await running.layout.use_single_node(1 << 40)
             if not running.catalog.buckets():
                 await running.buckets.create(global_alias="bench")
@@ -154,7 +163,6 @@ def scheduled_backup(node, destination):
 def compare_cpu(directory, asked):
     node, restored = new_node(directory / "node"), new_node(directory / "restored")
     files, folder = directory / "files", directory / "backup"
-    files.mkdir()
     count = asked.megabytes * 10**6 // LARGE_BYTES
     fill(node, range(count), LARGE_BYTES, files)
     restic = ["restic", "--quiet", "--repo", directory / "restic", "--cache-dir", directory / "c"]
@@ -202,24 +210,6 @@ def use_link(directory, asked):
     )
 
 
-def change_some(node, folder, count):
-    """Replace 1 % of a stopped node's objects, and measure the next scheduled run."""
-
-    def files():
-        found = ((path, path.stat()) for path in folder.rglob("*") if path.is_file())
-        return {(path, each.st_mtime_ns, each.st_size) for path, each in found}
-
-    before, changed = files(), count // 100 * SMALL_BYTES
-    fill(node, random.sample(range(count), count // 100), SMALL_BYTES)
-    with started(node):
-        measure("run after a change of 1 %", backup(node, "run"), node)
-    sent = sum(size for _, _, size in files() - before)
-    print(
-        f"  {changed / 1e6:.2f} MB changed, and {sent / 1e6:.2f} MB were written;"
-        f" the target is {1.3 * changed / 1e6 + 5:.2f} MB"
-    )
-
-
 def scale(directory, asked):
     for count in asked.objects:
         print(f"{count} objects", flush=True)
@@ -228,33 +218,9 @@ def scale(directory, asked):
         fill(node, range(count), SMALL_BYTES)
         with started(node):
             scheduled_backup(node, folder)
-        for _ in range(asked.runs):
-            change_some(node, folder, count)
         measure("restore", backup(restored, "restore", folder))
         for path in (folder, node.directory, restored.directory):
             shutil.rmtree(path)
-
-
-def s3_load(node, key, *options):
-    """Run tests.bench.s3 against a node, and print its report."""
-    settings = {"AWS_ACCESS_KEY_ID": key.access_key, "AWS_SECRET_ACCESS_KEY": key.secret_key}
-    where = f"--endpoint={node.endpoint}", f"--pid={node.process.pid}", "--bucket=load"
-    command = [sys.executable, "-m", "tests.bench.s3", *where, *options]
-    subprocess.run(command, env=os.environ | settings, check=True)
-
-
-def under_load(directory, asked):
-    node = new_node(directory / "node")
-    fill(node, range(asked.objects[0]), SMALL_BYTES)
-    with started(node):
-        key = node.create_key("bench")
-        s3_load(node, key, "--phases=uploads")
-        # The limit keeps the backup's buffers full for as long as the uploads take.
-        words = backup(node, "schedule", directory / "backup", "--encrypt", "--bandwidth=2M")
-        subprocess.run(words, env=os.environ | PASSPHRASES, stdout=subprocess.DEVNULL, check=True)
-        until(lambda: any((directory / "backup").glob("packs/*/*")), 3600)
-        s3_load(node, key, "--phases=uploads")
-        assert node.asked("GetBackupStatus")["destinations"][0]["state"] == "running"
 
 
 def in_cluster(directory, asked):
@@ -279,7 +245,6 @@ def main():
         "cpu": compare_cpu,
         "link": use_link,
         "scale": scale,
-        "busy": under_load,
         "cluster": in_cluster,
     }
     parser = argparse.ArgumentParser(
@@ -289,7 +254,6 @@ def main():
     parser.add_argument("loads", nargs="+", choices=loads)
     parser.add_argument("--megabytes", type=int, default=1000, help="for cpu and link")
     parser.add_argument("--objects", type=int, nargs="+", default=[100_000], help="of 4 KB each")
-    parser.add_argument("--runs", type=int, default=1, help="how often 1 %% of them change")
     asked = parser.parse_args()
     for name in asked.loads:
         asked.directory.mkdir(parents=True)

@@ -33,9 +33,11 @@ class Way:
     stalls_at: float = 0.0
     free_at: float = 0.0
     """Time at which the link will have sent all queued bytes."""
+    carried_bytes: int = 0
 
     def arrival(self, size: int, now: float) -> float:
         """Queue `size` bytes at time `now` and return their arrival time."""
+        self.carried_bytes += size
         if self.stall and now >= self.stalls_at:
             self.free_at = max(now, self.free_at) + random.uniform(0, self.stall)
             self.stalls_at = self.free_at + random.expovariate(1 / SECONDS_BETWEEN_STALLS)
@@ -103,7 +105,8 @@ class LinkProxy:
     ) -> None:
         """`delay_ms` is the one-way delay."""
         self._target = target
-        self._ways = [Way(delay_ms / 1000, mbps * 1e6 / 8, stall_ms / 1000) for _ in range(2)]
+        self.ways = [Way(delay_ms / 1000, mbps * 1e6 / 8, stall_ms / 1000) for _ in range(2)]
+        """To the target, and back."""
 
     async def serve(self, host: str, port: int) -> asyncio.Server:
         return await asyncio.start_server(self._accept, host, port)
@@ -114,8 +117,8 @@ class LinkProxy:
             far_reader, far_writer = await asyncio.open_connection(*self._target)
             writers.append(far_writer)
             async with asyncio.TaskGroup() as group:
-                group.create_task(Pipe(self._ways[0], reader, far_writer).run())
-                group.create_task(Pipe(self._ways[1], far_reader, writer).run())
+                group.create_task(Pipe(self.ways[0], reader, far_writer).run())
+                group.create_task(Pipe(self.ways[1], far_reader, writer).run())
         except* OSError:
             pass  # if one side fails, both are closed
         finally:
