@@ -47,6 +47,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "simulator": (
         "tests/sim/test_cluster.py",
+        "tests/sim/test_year.py",
         "tests/sim/cases/test_healing.py",
         "tests/sim/cases/test_rebuild.py",
         "tests/sim/cases/test_full_metadata.py",
@@ -199,6 +200,7 @@ SELECTION: Final = (
     "tests/release",
     # simulator: each kind of operation and of fault
     *(f"tests/sim/test_cluster.py::test_seeds[{name} 0]" for name in _SELECTED_WORKLOADS),
+    "tests/sim/test_year.py::test_first_days",
     "tests/sim/cases/test_host_names.py",
     "tests/sim/cases/test_losses.py",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",

@@ -271,11 +271,16 @@ class SimLoop(asyncio.BaseEventLoop):
         self.call_later(self.random.uniform(1e-6, 5e-4), _deliver, future, result, error)
         del future, error  # the error refers to this frame, as it does in `ThreadPool`
 
-    def jump_if_quiet(self) -> None:
-        """Move the clock forward by JUMP_SECONDS, unless something is due within QUIET_SECONDS."""
+    def renew_turns(self) -> None:
+        """Allow another TURNS_MAX turns, for a run that is long on purpose."""
+        self._observe_at -= self._turns
+        self._turns = 0
+
+    def jump_if_quiet(self, seconds: float = JUMP_SECONDS) -> None:
+        """Move the clock forward by `seconds`, unless something is due within QUIET_SECONDS."""
         near = self._now + QUIET_SECONDS
         if not self._soon and all(one > near or one.cancelled() for one in self._timers):
-            self._now += JUMP_SECONDS
+            self._now += seconds
 
     def _process_events(self, event_list: list[Any]) -> None:
         pass
