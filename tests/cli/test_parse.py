@@ -41,7 +41,7 @@ friend invite/add/list/remove/recovery-code/history/import/export
 mirror add/set/run/status/remove
 domain status/set/renew/remove/providers
 backup create/list/verify/restore/browse/restore-files/schedule/confirm/run/status
-backup passphrase/end-trial
+backup pause/resume/passphrase/end-trial
 """
 
 GARAGE_OPTIONS = """

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict
+from types import SimpleNamespace
 
 import msgpack
 from blake3 import blake3
@@ -56,16 +57,20 @@ def _root_seeds():
 # --- a byte that is 2 for an index file, and a pack
 
 
+NO_CACHE = SimpleNamespace(scratch=SimpleNamespace(db=None), path=None, is_new=True)
+
+
 async def _call(function, *arguments):
     return function(*arguments)
 
 
 async def _read_pack(kind, file):
     name = Keys().name_of(pack.contents_at_end(file))
-    stored = blobs.Blobs(Memory(stored={pack.path_of(kind, name): file}), Keys(), None, _call)
+    stored = blobs.Blobs(Memory(stored={pack.path_of(kind, name): file}), Keys(), NO_CACHE, _call)
     if kind == Kind.INDEX:
-        assert all(map(pack.is_table_of_contents, await stored._read_index((name, len(file)))))
-        return not stored.is_index_damaged
+        _, tables, is_intact = await stored._read_index((name, len(file)))
+        assert all(map(pack.is_table_of_contents, tables))
+        return is_intact
     for contents in await stored._read_contents((name, len(file))):
         ranges = blobs.ranges_of(name, kind, pack.entries(contents))
         found = [blob for each in ranges for blob in await stored.read_range(each)]

@@ -76,7 +76,8 @@ _USER_TABLES: Final = (
     Table.OBJECT,
     Table.BLOCK_REF,
 )
-READ_FIRST_BYTES_MAX: Final = 64 * MIB
+READ_FIRST_BYTES_MAX: Final = 8192 * MIB
+"""A folder up to this size is read in full before anything changes, which takes a few minutes."""
 _CONTENTS: Final = b"contents "
 _PARTIAL: Final = "Pass --partial to restore everything else."
 

@@ -14,7 +14,7 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.admin.protocol.operation import Body, reads
 
 
-@reads("EstimateBackup", post=Body.WHOLE)
+@reads("GetBackupEstimate", post=Body.WHOLE)
 async def estimate(context: AdminContext, fields: AdminFields) -> Any:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     from garage_lite.services.backup.left_out import BucketChanges, choose, own_buckets

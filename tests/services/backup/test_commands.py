@@ -94,7 +94,8 @@ def test_a_node_imports_no_backup_engine_until_it_is_used():
     loaded = {name.rpartition(".")[2] for name in modules if ".services.backup." in name}
     assert loaded <= {
         *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
-        "file_operations",
+        *("file_operations", "space_operations"),
+        *("caches", "destinations", "dispatcher", "folder_disks", "pending_listings", "priorities"),
         *("errors", "repository", "backend"),  # the error classes
     }
 

@@ -11,7 +11,7 @@ import { Check } from "../../transfer/server.js";
 import { fetchStatus, namesOf, titleOf, usePlaces } from "./summary.js";
 
 const useEstimate = (destination) =>
-  useQuery(() => change("EstimateBackup", { destination }), [destination]);
+  useQuery(() => change("GetBackupEstimate", { destination }), [destination]);
 
 /** Return the fields of SetBackupSchedule that the owner has changed, the list of buckets to show,
  * and the estimate for the chosen ones. A new destination shows the list in a closed section. */
