@@ -198,9 +198,11 @@ async def first_days(world, chance):
     await lose_and_damage_packs(world)
     await pause(world, 0)
     await lose_and_damage_caches(world)
-    while not all(each.passes for each in world.backups) or world.day < 12:
-        assert world.day < 16
-        await world.live_for(1)
+    await world.live_for(1)
+    for each in world.backups:
+        while not each.passes or {*each.harmed} & {*await each.files()}:
+            assert world.day < 20, "two passes of the daily check over 2 MB have had their time"
+            await world.live_for(1)
     await check_all(world, chance)
     await check_coverage(world)
 
