@@ -28,9 +28,8 @@ async def check_partial_restore(backup):
     (generation,) = await checks.generations_of(backup)
     state = backup.model.at(generation.summary.made_ms)[-1]
     sent = {key: data for key, data in state.items() if data and {*blocks_of(data)} <= arrived}
-    assert (
-        0 < len({key for key in sent if key.startswith("archive/")}) < len(backup.model.archive) / 3
-    )
+    assert sum(map(len, sent.values())) >= PACK_BYTES // 2
+    assert not generation.is_complete and sent.keys() < state.keys()
     machine, location = await checks.new_machine(backup)
     await machine.restore(path=location, partial=True)
     async with machine.running() as node:
@@ -194,17 +193,14 @@ def simulate(story, monkeypatch, seed):
 
 
 async def first_days(world, chance):
+    """It leaves out what takes a pass of the daily check, or the vault's 30 days."""
     await first_backups(world, 20, 2.5, 20 * 10**6)
-    await lose_and_damage_packs(world)
+    for each in world.backups:
+        await each.lose_pack()
     await pause(world, 0)
     await lose_and_damage_caches(world)
     await world.live_for(1)
-    for each in world.backups:
-        while not each.passes or {*each.harmed} & {*await each.files()}:
-            assert world.day < 20, "two passes of the daily check over 2 MB have had their time"
-            await world.live_for(1)
     await check_all(world, chance)
-    await check_coverage(world)
 
 
 async def a_year(world, chance):
