@@ -47,8 +47,8 @@ AWAY_SECONDS_MAX: Final = 35 * 86_400
 LEFT_OUT_MAX: Final = 64
 """How many buckets a destination can leave out. Each generation lists them in the root file."""
 INCOMPLETE: Final = "The backup is incomplete."
-UNACCEPTED: Final = "The node has a loss that is not accepted yet"
 """Begins the message of a run that has saved all that the node could read."""
+UNACCEPTED: Final = "The node has a loss that is not accepted yet"
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)

@@ -152,7 +152,7 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     await _cluster(answers)
     await _tokens(answers, lone)
     await _buckets(answers, lone)
-    await _node(answers)
+    await _node(answers, lone)
     await _notifications(answers)
     await _accounts(answers)
     elsewhere = {
@@ -310,7 +310,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     await answers.do("DeleteBucket", {"id": (await answers.do("CreateBucket", {}))["id"]})
 
 
-async def _node(answers: Answers) -> None:
+async def _node(answers: Answers, lone: Lone) -> None:
     for name in ("GetNodeInfo", "GetNodeStatistics", "CreateMetadataSnapshot", "ListBlockErrors"):
         await answers.here(name)
     await answers.here("CompactMetadata")
@@ -326,7 +326,7 @@ async def _node(answers: Answers) -> None:
     await answers.here("RetryBlockResync", {"all": True})
     await answers.here("PurgeBlocks", [])
     await answers.here("ListLosses")
-    disk = answers.lone.context.blocks.files.directories[0].disk
+    disk = lone.context.blocks.files.directories[0].disk
     disk.note(DiskEvent.READ_FAILED, "Input/output error")
     await answers.here("ListDisks")
     await answers.here("GetDiskJobs")
