@@ -59,6 +59,11 @@ from garage_lite.services.backup.staging import Staging
 log = logging.getLogger(__name__)
 
 UNFINISHED: Final = "The first backup has not finished, and has only the data that was sent so far"
+_LONG_RUN_US: Final = 600 * 10**6
+_BYTES_PER_LISTED: Final = 3000
+"""A run lists the destination again before it commits, in case a pack was lost meanwhile. It does
+so if it was long, or has written so much for each pack that a listing adds a tenth at most."""
+_ATTEMPTS: Final = 3
 _CHECKPOINT_PACKS: Final = 2
 """A first backup of fewer packs has no checkpoint."""
 
@@ -158,18 +163,31 @@ class _Run:
 
     async def add_generation(self) -> Generation:
         """Store all that a new generation needs, and commit it."""
-        blobs, generation = self.repository.blobs, None
-        losses = await blobs.scratch.run(blobs.index.losses)
+        blobs, clock = self.repository.blobs, self.repository.host.clock
+        for _ in range(_ATTEMPTS):
+            losses = await blobs.scratch.run(blobs.index.losses)
+            began_us, written = clock.monotonic_us(), self.writer.written_bytes
+            generation = await self._write_changes(losses) or await self._write(None)
+            ((packs,),) = await blobs.scratch.query("SELECT count(*) FROM packs")
+            is_long = clock.monotonic_us() - began_us >= _LONG_RUN_US
+            if is_long or self.writer.written_bytes - written >= _BYTES_PER_LISTED * max(packs, 64):
+                await self.writer.flush()
+                if await blobs.has_lost_more():
+                    continue
+            await self._commit(generation)
+            if generation.is_complete:
+                await note_whole(blobs, generation, losses)
+            return generation
+        address = self.repository.location.address
+        raise BackupFailed(f"{address} keeps losing files during the run. Check its disk.")
+
+    async def _write_changes(self, losses: int) -> Generation | None:
         try:
-            if changes := await changes_since_newest(self.repository, losses):
-                generation = await self._write(changes)
+            changes = await changes_since_newest(self.repository, losses)
+            return changes and await self._write(changes)
         except (BackupDamaged, StageEverything) as error:
             log.info("The backup can't build on its newest generation: %s", error.message)
-        generation = generation or await self._write(None)
-        await self._commit(generation)
-        if generation.is_complete:
-            await note_whole(blobs, generation, losses)
-        return generation
+            return None
 
     def _root_with(self, generation: Generation) -> Root:
         old = self.repository.root

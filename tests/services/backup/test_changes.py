@@ -167,6 +167,23 @@ async def test_a_run_without_change_sends_a_lost_pack_again(has_cache):
 
 
 @simulated
+async def test_a_pack_that_is_lost_during_a_long_run_is_sent_again():
+    host = SimHost()
+    async with host.running() as node:
+        await node.put(a=content(1))
+        await node.back_up(path=cached(node))
+        await node.put(b=content(2, 60))
+        lost = [pack_with(host, content(1))]
+
+        def lose(progress):
+            if progress.phase == "blocks" and lost:
+                host.files.remove(lost.pop())
+
+        assert (await node.back_up(lose, cached(node))).generation.is_complete
+    assert not (await host.verify()).damage.count
+
+
+@simulated
 async def test_small_objects_are_stored_in_the_order_of_their_keys():
     host, objects = SimHost(), {f"k{number}": content(number)[:500] for number in range(9)}
     async with host.running() as node:

@@ -217,6 +217,15 @@ class Blobs:
         self._is_listed = True
         self.is_index_damaged = await scratch.run(index.has_damaged_file)
 
+    async def has_lost_more(self) -> bool:
+        """List the destination again, and return whether it has lost a pack since the last time.
+
+        This is for the job that writes, once it has flushed.
+        """
+        before = await self.scratch.run(self.index.losses)
+        await self._refresh(to_write=True)
+        return await self.scratch.run(self.index.losses) != before
+
     async def _read_index_files(self) -> None:
         read = []
         async with read_ahead(self._read_index, self.index.unread(Kind.INDEX)) as found:
