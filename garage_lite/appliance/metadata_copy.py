@@ -27,7 +27,7 @@ from garage_lite.core.block.markers import (
     readable_id,
 )
 from garage_lite.core.block.pack_format import FOLDER
-from garage_lite.core.disk.block.directories import REMEMBERED, TEMPORARY, read_marker
+from garage_lite.core.disk.block.directories import BACKUP_CACHE, REMEMBERED, TEMPORARY, read_marker
 from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
 from garage_lite.core.disk.fs.foreign import is_system_entry, own_names, remove_tree
@@ -70,7 +70,9 @@ _RPC_SECRET: Final = "rpc_secret"
 _NOT_COPIED: Final = frozenset({"lock", "probe", MOVED_NAME, LOSS_NOTE_NAME})
 _EXPENDABLE: Final = (POSITION_NAME, PUBLIC_NAME, f"{METALOG}/{SPARE_PREFIX}")
 """How the paths of the files begin whose content the node does not need."""
-_BLOCK_ENTRY: Final = re.compile(rf"{MARKER_NAME}|({FOLDER}|{TEMPORARY}|[0-9a-f]{{2}})/")
+_BLOCK_ENTRY: Final = re.compile(
+    rf"{MARKER_NAME}|({FOLDER}|{TEMPORARY}|{BACKUP_CACHE}|[0-9a-f]{{2}})/"
+)
 """What is not metadata, if one directory holds both."""
 
 

@@ -157,7 +157,7 @@ def test_friends_reconnect_and_the_owner_restores_and_backs_up_again(friends, tm
 
 @with_friends
 def test_friends_are_updated_at_different_times(friends, release, tmp_path, tmp_path_factory):
-    """The host is updated first and goes back, and then the owner is updated."""
+    """The host is updated first and goes back, and then the owner does the same."""
     owner, host, manifest = friends
     released, folder = shared_tree(release, tmp_path_factory), tmp_path / "new-folder"
     owner.tree = released
@@ -181,6 +181,18 @@ def test_friends_are_updated_at_different_times(friends, release, tmp_path, tmp_
     owner.stop()
     run(manifest, "export", "files", tmp_path / "out", "--from-backup", manifest["recoveryCode"])
     assert hashes(tmp_path / "out") == files | {"second": sha256(b"second")}
+
+    owner.start()
+    owner.cli("backup", "restore-files", "friend:ben", "files", "--key", "second", timeout=120)
+    owner.stop()
+    assert list(tmp_path.rglob("backup-cache/*.sqlite"))
+    owner.tree = released
+    owner.start()
+    change(owner, manifest, "PUT", "third", b"third")
+    back_up(owner, "friend:ben")
+    owner.stop()
+    run(manifest, "export", "files", tmp_path / "back", "--from-backup", manifest["recoveryCode"])
+    assert hashes(tmp_path / "back") == hashes(tmp_path / "out") | {"third": sha256(b"third")}
 
 
 @pytest.mark.parametrize("release", releases_with("loss"))

@@ -1,7 +1,7 @@
 """Decides where a node keeps the caches of its backups, and removes those that it no longer needs.
 
-They lie in the temporary folder of a data directory, which no release reads blocks from and which
-a copy of the directory leaves out. `repository/cache.py` says what is in them.
+They lie in a folder of a data directory that older releases ignore. `repository/cache.py` says what
+is in them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-FOLDER: Final = f"{TEMPORARY}/backup-cache"
 BACKUPS_PER_ADDRESS: Final = 4
 """Disks may take turns at one address. The caches that were used last are kept."""
 BACKUPS_MAX: Final = 16
@@ -129,9 +128,11 @@ class Caches:
 
     def _examine(self, place: Place, name: str) -> tuple[tuple[int, ...], CacheFile] | None:
         host = self._host
-        if (folder := host.cache_folder(f"{place.path}/{FOLDER}")) is None:
+        temporary = f"{place.path}/{TEMPORARY}"
+        is_own = place.disk is not None or not host.is_another_users(temporary)
+        if (folder := host.cache_folder(place.path) if is_own else temporary) is None:
             return None
-        path, is_own = Path(folder) / name, host.owns(folder)
+        path = Path(folder) / name
         exists, free = path.exists(), host.files.free_bytes(place.path)
         reserve = 0 if exists or place.disk is None else place.disk.reserve_bytes
         if free < FREE_BYTES_MIN + reserve:
@@ -154,7 +155,7 @@ class Caches:
         self._users = {name: each for name, each in self._users.items() if name.startswith(kept)}
 
         def remove(place: Place) -> None:
-            folder = self._host.cache_folder(f"{place.path}/{FOLDER}", create=False)
+            folder = self._host.cache_folder(place.path, create=False)
             for path in Path(folder).glob(f"*{_SUFFIX}") if folder else ():
                 if not path.name.startswith(kept):
                     remove_cache(path)

@@ -184,7 +184,7 @@ class _Run:
     async def _write_changes(self, losses: int) -> Generation | None:
         try:
             changes = await changes_since_newest(self.repository, losses)
-            return changes and await self._write(changes)
+            return None if changes is None else await self._write(changes)
         except (BackupDamaged, StageEverything) as error:
             log.info("The backup can't build on its newest generation: %s", error.message)
             return None

@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager
 from typing import Any, Protocol, TypeVar
 
 from garage_lite.config import Config
+from garage_lite.core.disk.block.directories import BACKUP_CACHE, TEMPORARY
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
@@ -62,25 +63,21 @@ class Host:
         """Return a place for large temporary files. /tmp is often in memory."""
         return os.environ.get("TMPDIR") or "/var/tmp"
 
-    def cache_folder(self, path: str, *, create: bool = True) -> str | None:
-        """Return the real path of a folder for SQLite's files, or None if there is none.
+    def cache_folder(self, data_dir: str, *, create: bool = True) -> str | None:
+        """Return the real path of a data directory's folder for SQLite's files, or None.
 
-        Its parent is never created, because its disk may be unplugged, and another user's parent is
-        returned as it is. Raises OSError.
+        An empty mount point has none. Raises OSError.
         """
-        parent = parent_of(path)
-        if not os.path.isdir(parent) or not self.may_write(parent):
-            return None
-        if not self.owns(parent):
-            return parent if create else None
-        if create:
+        temporary, path = f"{data_dir}/{TEMPORARY}", f"{data_dir}/{BACKUP_CACHE}"
+        if create and os.path.isdir(temporary) and self.may_write(temporary):
             with contextlib.suppress(FileExistsError):
                 os.mkdir(path, 0o700)
-        return path if os.path.isdir(path) else None
+        return path if os.path.isdir(path) and self.may_write(path) else None
 
-    def owns(self, path: str) -> bool:
-        """Root must open no file that another user could replace with a link."""
-        return bool(os.geteuid()) or not os.stat(path).st_uid
+    def is_another_users(self, path: str) -> bool:
+        """Return whether this process must not open files there, because it runs as root and the
+        owner could replace them with links. Raises OSError."""
+        return not os.geteuid() and bool(os.stat(path).st_uid)
 
     def resolve(self, path: str) -> str:
         """Return the absolute path without symbolic links."""

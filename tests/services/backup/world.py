@@ -92,6 +92,9 @@ class SimHost(Host):
             folder.mkdir(exist_ok=True)
         return str(folder) if folder.exists() else None
 
+    def is_another_users(self, path):
+        return False
+
     def cache_files(self):
         return sorted(self.real_directory.glob("*/*.sqlite"))
 

@@ -67,6 +67,8 @@ from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
 log = logging.getLogger(__name__)
 
 TEMPORARY: Final = "tmp"
+BACKUP_CACHE: Final = "backup-cache"
+"""It is not in TEMPORARY, because older releases fail to start if that holds a folder."""
 RESERVE_BYTES_MAX: Final = GIB
 RESERVE_PART: Final = 100
 """1/RESERVE_PART of the file system is kept free, up to RESERVE_BYTES_MAX."""
@@ -443,8 +445,8 @@ def knows_directories(state: SmallState) -> bool:
 
 
 def is_unused(files: Files, path: str) -> bool:
-    """Return whether a directory is missing, or holds nothing but what opening it creates."""
-    own = {MARKER_NAME, f"{MARKER_NAME}.new", POSITION_NAME, f"{TEMPORARY}/"}
+    """Return whether a directory is missing, or holds only caches and what opening it creates."""
+    own = {MARKER_NAME, f"{MARKER_NAME}.new", POSITION_NAME, f"{TEMPORARY}/", f"{BACKUP_CACHE}/"}
     return not files.exists(path) or own.issuperset(own_names(files, path))
 
 
