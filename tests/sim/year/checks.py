@@ -170,7 +170,7 @@ def check_link(world):
 def check_packs_stay(backup, files):
     """No pack of the first photos was sent twice or rewritten, unless it was harmed."""
     assert {*backup.archive_packs()} - {*backup.harmed} <= {*files}, backup
-    assert not {*backup.harmed} & {*files}, backup
+    assert {*backup.harmed} & {*files} <= backup.traffic.removed, backup
     blobs = [blob for name in backup.archive_packs() for blob in backup.traffic.packs[name].blobs]
     resent = len(blobs) - len({*blobs})
     assert resent <= sum(len(backup.traffic.packs[name].blobs) for name in backup.harmed), backup
@@ -183,5 +183,6 @@ def check_coverage(backup, files):
     began, ended = max(passes.items())
     assert ended - began <= pass_days(backup.address) * DAY
     older = [name for name, each in backup.traffic.packs.items() if each.at < began]
-    assert (unread := {*older} & {*files})
-    assert not [name for name in unread if not backup.traffic.is_read_since(name, began)], backup
+    kept = sorted({*older} & {*files} - backup.traffic.removed)
+    unread = [name for name in kept if not backup.traffic.is_read_since(name, began)]
+    assert kept and not unread, (backup, began, [backup.traffic.packs[name] for name in unread])

@@ -29,11 +29,10 @@ class Traffic:
         self.writes = []
         """The time and the size of each write."""
         self.packs = {}
+        self.removed = set()
+        """A power cut may bring such a file back, until the next pruning."""
         self.reads = defaultdict(list)
         """The time, the start and the end of each read, by file."""
-
-    def sent_since(self, time):
-        return sum(size for at, size in self.writes if at >= time)
 
     def is_read_since(self, name, time):
         reached = 0
@@ -55,7 +54,7 @@ def record_traffic(monkeypatch):
         return made
 
     def watch(backend_type):
-        read, write = backend_type.read, backend_type.write
+        read, write, remove = backend_type.read, backend_type.write, backend_type.remove
 
         async def reading(backend, name, offset, length):
             data = await read(backend, name, offset, length)
@@ -73,6 +72,11 @@ def record_traffic(monkeypatch):
             if name in built:
                 traffic.packs[name] = Written(time(), size, *built[name])
 
+        async def removing(backend, name):
+            found[current_place(), backend.address].removed.add(name)
+            await remove(backend, name)
+
+        monkeypatch.setattr(backend_type, "remove", removing)
         monkeypatch.setattr(backend_type, "read", reading)
         monkeypatch.setattr(backend_type, "write", writing)
 
