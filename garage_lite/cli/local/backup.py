@@ -37,6 +37,7 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.caches import command_caches, with_sound_cache
 from garage_lite.services.backup.create import Created, Report, create
 from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.errors import VERIFY_ADVICE
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.left_out import BucketChanges, left_out_of, listed
@@ -278,12 +279,16 @@ def restore_backup(context: Context) -> int:
             )
         )
     generation, plan = done.generation, done.plan
+    is_damaged = done.missing_blocks > generation.lost_blocks or (
+        generation.is_complete and not done.is_complete
+    )
     _print_lines(
         [
             f"Restored node {done.node[:16]} in {plan.metadata_dir}: {_contents(generation)}.",
             *plan.notes,
             *generation.problems,
             *done.lacking,
+            *[VERIFY_ADVICE] * is_damaged,
             f"Start it with: {plan.start_command}",
         ]
     )

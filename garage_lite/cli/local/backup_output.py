@@ -78,6 +78,8 @@ def print_generations(found: Mapping[str, Any]) -> None:
         maker = each["hostname"] + (f" ({each['nodes']} nodes)" if each["nodes"] > 1 else "")
         totals = str(each["buckets"]), str(each["objects"]), format_size(each["objectBytes"])
         state = "complete" if each["isComplete"] else "incomplete"
+        if each.get("isDamaged"):
+            state = "damaged"
         if left_out := each.get("leftOut"):
             state += f"; left out: {names_of(left_out)}"
         rows.append(

@@ -341,6 +341,10 @@ def _setting_rows(destination: Json) -> list[Row]:
     if checked := destination["lastVerification"]:
         label = "Last sample:" if checked["isSample"] else "Last verified:"
         rows.append((label, f"{format_time(checked['at'])}: {checked['error'] or 'intact'}"))
+    for number, made_at in enumerate(destination.get("damagedGenerations", ())):
+        rows.append(
+            ("" if number else "Lacking data:", f"the generation of {format_time(made_at)}")
+        )
     if check := destination.get("check"):
         share = 100 * check["checkedBytes"] // max(check["totalBytes"], 1)
         part = f"{share}% of {format_size(check['totalBytes'])}"

@@ -307,4 +307,8 @@ def _print_totals(totals: Totals, path: str, output: _Output) -> None:
     ):
         if count:
             output.line(f"{text}: {count}")
+    if output.is_backup and (totals.uncertain or totals.failed > output.not_sent):
+        from garage_lite.services.backup.errors import VERIFY_ADVICE
+
+        output.line(VERIFY_ADVICE)
     output.line(f"Manifest: {os.path.join(path, STATE_DIRECTORY, MANIFEST)}")

@@ -114,7 +114,7 @@ async def restore_files(context: Context, api: Api) -> None:
         more.append(("Not sent yet by the first backup:", str(not_sent)))
     print_tallies(job | {"failed": job["failed"] - not_sent}, tallies, more, "Not restored")
     if job.get("namesFile"):
-        print(printable(f"\nOn the node, {job['namesFile']} names all that was skipped."))
+        print(f"\nOn the node, {printable(job['namesFile'])} names all that was skipped.")
     if job["kept"]["objects"]:
         print("\nTo replace the objects that were kept, add --overwrite.")
     check_outcome(job, "object", "restored")

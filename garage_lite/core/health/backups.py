@@ -48,6 +48,10 @@ LEFT_OUT_MAX: Final = 64
 """How many buckets a destination can leave out. Each generation lists them in the root file."""
 INCOMPLETE: Final = "The backup is incomplete."
 """Begins the message of a run that has saved all that the node could read."""
+OLDER_DAMAGE: Final = "The generation from"
+"""Begins the result of a verification that has found only older generations damaged."""
+DAMAGE_NEWS_SECONDS: Final = 7 * 86_400
+"""How long such damage can be announced. The log of events may forget that it was."""
 UNACCEPTED: Final = "The node has a loss that is not accepted yet"
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
@@ -100,6 +104,16 @@ class Verification(NamedTuple):
     at_ms: int
     error: str | None
     is_sample: bool = False
+
+
+class DamagedGeneration(NamedTuple):
+    """An older generation that has lost data which no run can send again."""
+
+    backup: str
+    """The id of the backup, because disks may take turns at one address."""
+    made_ms: int
+    lost: int
+    """How many blocks and pieces of metadata it lacks."""
 
 
 class CheckPass(NamedTuple):
@@ -260,6 +274,13 @@ class BackupSchedule(NamedTuple):
     """When a long run was last seen copying, until it has ended."""
     incomplete_runs: int = 0
     """How many runs in a row were incomplete, if the last one was."""
+    is_check_requested: bool = False
+    """Whether a run or a reader has seen signs of damage, so that the daily check is due now."""
+    reported_packs: tuple[bytes, ...] = ()
+    """Those that a command has found damaged, for that check to read."""
+    damaged: tuple[DamagedGeneration, ...] = ()
+    damaged_ms: int | None = None
+    """When one of those was last found to lack more than was known."""
 
     @property
     def is_folder(self) -> bool:
@@ -273,6 +294,26 @@ class BackupSchedule(NamedTuple):
     def is_incomplete(self) -> bool:
         """Whether the last run has stored an incomplete generation."""
         return self.failure is not None and self.failure.message.startswith(INCOMPLETE)
+
+    @property
+    def has_only_older_damage(self) -> bool:
+        """Whether that is what its last verification has found."""
+        return bool(self.verification and (self.verification.error or "").startswith(OLDER_DAMAGE))
+
+    def damage_fields(
+        self, backup: str, found: Sequence[DamagedGeneration], now_ms: int
+    ) -> dict[str, Any]:
+        """Return the fields that record which generations of the present backup are damaged."""
+        disks = dict(self.disks).keys() - {backup}
+        damaged = (*found, *(each for each in self.damaged if each.backup in disks))
+        known = {each[:2]: each.lost for each in self.damaged}
+        is_news = any(each.lost > known.get(each[:2], 0) for each in found)
+        return {"damaged": damaged, "damaged_ms": now_ms if is_news else self.damaged_ms}
+
+    def damage_news_ms(self, now_ms: int) -> int | None:
+        """Return `damaged_ms` while it is recent."""
+        is_recent = abs(now_ms - (self.damaged_ms or 0)) <= 1000 * DAMAGE_NEWS_SECONDS
+        return self.damaged_ms if self.damaged and is_recent else None
 
     def failure_fields(self, failure: FailedRun) -> dict[str, Any]:
         """Return the fields that record a failure."""
@@ -338,11 +379,14 @@ class BackupSchedule(NamedTuple):
         """A server is first checked at once, to show that it returns what it has accepted."""
         if not self.is_checked or self.is_away:
             return False
+        if self.is_check_requested:
+            return True
         if self.verification is None and self.check is None and not self.is_folder:
             return True
         ended_ms = self.check and self.check.ended_ms
         at_ms, error, _ = self.verification or (ended_ms or self.since_ms, None, True)
-        rule = Schedule(SAMPLE_SECONDS if error is None else SAMPLE_SECONDS // 4)
+        is_settled = error is None or self.has_only_older_damage
+        rule = Schedule(SAMPLE_SECONDS if is_settled else SAMPLE_SECONDS // 4)
         return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 
     @classmethod
@@ -357,6 +401,8 @@ class BackupSchedule(NamedTuple):
             shortage=tuple(found.shortage),
             old_versions=found.old_versions and OldVersions(*found.old_versions[:3]),
             disks=tuple((backup, at_ms) for backup, at_ms in found.disks),
+            reported_packs=tuple(found.reported_packs),
+            damaged=tuple(DamagedGeneration(*each[:3]) for each in found.damaged),
             check=found.check and CheckPass.unpack(found.check),
             full_check=found.full_check and CheckPass.unpack(found.full_check),
         )

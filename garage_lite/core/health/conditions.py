@@ -79,6 +79,8 @@ class ConditionKind(Enum):
     BACKUP_FAILED = "backup_failed"
     BACKUP_OVERDUE = "backup_overdue"
     BACKUP_PASSPHRASE_UNCONFIRMED = "backup_passphrase_unconfirmed"
+    BACKUP_HISTORY_DAMAGED = "backup_history_damaged"
+    """Older generations have lost data that the node no longer has."""
     MIRROR_BEHIND = "mirror_behind"
     HTTPS_FAILED = "https_failed"
     DYNAMIC_DNS_FAILED = "dynamic_dns_failed"
@@ -101,6 +103,7 @@ class ConditionKind(Enum):
 
 MOMENTARY: Final = frozenset(
     {
+        ConditionKind.BACKUP_HISTORY_DAMAGED,
         ConditionKind.BLOCKS_DAMAGED,
         ConditionKind.DATA_RECOVERED,
         ConditionKind.DISK_EMPTIED,
@@ -117,6 +120,7 @@ REPORTER_KINDS: Final = frozenset({ConditionKind.NODE_OFF, ConditionKind.LAYOUT_
 BACKUP_KINDS: Final = frozenset(
     {
         ConditionKind.BACKUP_FAILED,
+        ConditionKind.BACKUP_HISTORY_DAMAGED,
         ConditionKind.BACKUP_OVERDUE,
         ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED,
     }
@@ -281,6 +285,8 @@ class BackupObservation:
     """Whether the owner has yet to type its generated passphrase back."""
     overdue_because: str | None = None
     """Either "paused", or "running" if a long run is making progress."""
+    damaged_ms: int | None = None
+    """When older generations were found to have lost data, if that was recently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -562,6 +568,10 @@ def _backup_conditions(
                 if at or found.key not in open_keys:
                     found = replace(found, detail=found.detail | {"destination": backup.address})
                 yield found
+        if backup.damaged_ms is not None:
+            where = {"path": backup.address, "destination": backup.address}
+            detail = {**name, **where, "at": backup.damaged_ms}
+            yield HealthCondition(ConditionKind.BACKUP_HISTORY_DAMAGED, observed.me, detail)
 
 
 def _update_conditions(observed: Observations, name: dict[str, str]) -> Iterator[HealthCondition]:

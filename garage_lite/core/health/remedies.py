@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from garage_lite.core.health.conditions import (
+    BACKUP_KINDS,
     KIND_OF_LOSS,
     LOSES_COPIES,
     WENT_BACK,
@@ -170,10 +171,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
             yield RemedyAction("set_quota")
             yield RemedyAction("expire_old")
             yield RemedyAction("add_node")
-        case ConditionKind.BACKUP_FAILED | ConditionKind.BACKUP_OVERDUE:
+        case kind if kind in BACKUP_KINDS:
             yield RemedyAction(_backup_action(condition))
-        case ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED:
-            yield RemedyAction("confirm_passphrase")
         case ConditionKind.MIRROR_BEHIND:
             yield RemedyAction("check_mirror")
         case ConditionKind.HTTPS_FAILED:
@@ -347,6 +346,10 @@ def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
 
 
 def _backup_action(condition: HealthCondition) -> str:
+    if condition.kind is ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED:
+        return "confirm_passphrase"
+    if condition.kind is ConditionKind.BACKUP_HISTORY_DAMAGED:
+        return "see_damaged_generations"
     if cause := condition.detail.get("because"):
         return "resume_backup" if cause == "paused" else "follow_backup"
     is_folder = condition.detail.get("path", "/").startswith("/")

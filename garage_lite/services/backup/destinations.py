@@ -166,6 +166,7 @@ class Destinations:
             on=self.disks.of(address),
             cache=self.caches,
             readers=self.readers(address),
+            request_check=lambda: self.note_fields(address, is_check_requested=True),
         )
 
     async def location(self, address: str) -> Location:

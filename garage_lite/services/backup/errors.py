@@ -1,5 +1,7 @@
 """The error that every part of a backup may raise. `repository/backend.py` has more subclasses."""
 
+from typing import Final
+
 from garage_lite.core.errors import NodeError
 
 
@@ -9,3 +11,9 @@ class BackupFailed(NodeError):
 
 class BackupInUse(BackupFailed):
     """Another job or command has locked the backup. That is no fault of the destination."""
+
+
+VERIFY_ADVICE: Final = (
+    "If the node that made this backup still runs, `garage-lite backup verify` has its next run"
+    " repair what it can."
+)

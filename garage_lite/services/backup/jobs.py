@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TYPE_CHECKING
@@ -16,6 +16,7 @@ from garage_lite.core.health.backups import (
     INCOMPLETE,
     BackupRecord,
     CheckPass,
+    DamagedGeneration,
     Progress,
     Verification,
 )
@@ -73,8 +74,13 @@ async def _expire_old_versions(known: Destinations, destination: Destination, ad
 
 async def verify(known: Destinations, address: str, report: Report, *, sample: bool) -> None:
     """Verify a backup, or make its daily check. Raises GarageLiteError if it finds a fault."""
+    if sample:  # First, because a reader may see more meanwhile.
+        await known.note_fields(address, is_check_requested=False)
     destination = await known.open(await known.location(address))
-    last = known.scheduled(address).verification
+
+    async def note_damaged(backup: str, found: Sequence[DamagedGeneration]) -> None:
+        fields = known.scheduled(address).damage_fields(backup, found, known.host.clock.now_ms())
+        await known.note_fields(address, **fields)
 
     async def save(state: CheckPass) -> None:
         if not sample:
@@ -85,14 +91,15 @@ async def verify(known: Destinations, address: str, report: Report, *, sample: b
         else:  # What a failed verification has read no longer counts.
             await known.note_fields(address, check=state, full_check=None)
 
-    found = await destination.verify(report, known.scheduled(address), save, sample)
+    before = known.scheduled(address)
+    found = await destination.verify(report, before, save, note_damaged, sample)
+    if sample and known.scheduled(address).reported_packs == before.reported_packs:
+        await known.note_fields(address, reported_packs=())
     if (full := known.scheduled(address).full_check) and full.position is None and not sample:
         await known.note_fields(address, full_check=None)
     if found is None:
         return
-    # A failure is alerted, and a run follows soon. Lasting damage is alerted only once.
-    is_news = sample and (last is None or last.error != found.message[:MESSAGE_CHARS_MAX])
-    if found.is_damage or (found.is_history_damaged and is_news):
+    if found.is_damage:  # A failure is alerted, and a run follows soon.
         await known.note_failure(address, found.message)
     raise BackupFailed(found.message)
 
@@ -125,7 +132,20 @@ def with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
 
     if root.generations:
         record = with_disk(address, root, root.generations[0].summary.made_ms, record)
+    record = _without_expired(address, root, record)
     record, found = record.changed(address, generations=len(root.generations)), record.find(address)
     if found is None or (found.is_retention_pending and found.retention != root.retention):
         return record
     return record.changed(address, retention=tuple(root.retention), is_retention_pending=False)
+
+
+def _without_expired(address: str, root: Root, record: BackupRecord) -> BackupRecord:
+    """Forget the damage of generations that no longer exist."""
+    if (old := record.find(address)) is None:
+        return record
+    times = {each.summary.made_ms for each in root.generations}
+    kept = [each for each in old.damaged if each.backup == root.id and each.made_ms in times]
+    fields = old.damage_fields(root.id, kept, now_ms=0)  # None of them is new.
+    if fields["damaged"] != old.damaged and old.has_only_older_damage:
+        fields["verification"] = None
+    return record.changed(address, **fields)

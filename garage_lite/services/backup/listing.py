@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
+from garage_lite.core.health.backups import DamagedGeneration
 from garage_lite.services.backup.left_out import buckets_json, left_out_of
 from garage_lite.services.backup.opening import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
 from garage_lite.web.admin.protocol.fields import format_date
 
 
-def generations_json(found: Description) -> dict[str, Any]:
+def generations_json(
+    found: Description, damaged: Sequence[DamagedGeneration] = ()
+) -> dict[str, Any]:
     """Return the result of ListBackupGenerations. Raises WrongPassphrase."""
     if found.root is None:
         raise WrongPassphrase(
             f"The backup in {found.address} is encrypted, and its passphrase is needed."
         )
+    lacking = {each.made_ms for each in damaged if each.backup == found.root.id}
     return {
         "destination": found.address,
         "isEncrypted": found.is_encrypted,
@@ -30,6 +35,7 @@ def generations_json(found: Description) -> dict[str, Any]:
                 "objectBytes": each.summary.object_bytes,
                 "bytes": each.size,
                 "isComplete": each.is_complete,
+                "isDamaged": each.summary.made_ms in lacking,
                 "problems": each.problems,
                 "leftOut": buckets_json(left_out_of(each)),
             }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -93,6 +93,10 @@ class Location:
     """Without it, each job reads the backup's whole index into a temporary file."""
     readers: Sharing | None = field(default=None, repr=False, compare=False)
     """With it, nothing is removed while the node reads the backup."""
+    request_check: Callable[[], Awaitable[None]] | None = field(
+        default=None, repr=False, compare=False
+    )
+    """Has the node make its daily check soon. That confirms damage, and reports it."""
 
     @property
     def is_folder(self) -> bool:

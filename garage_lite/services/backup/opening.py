@@ -364,6 +364,8 @@ async def open_repository(
             repository.damaged_roots = [*found.damaged, KEY_FILE]
         async with destination.blobs(found.keys, found.root.id, trust_cache=trust_cache) as blobs:
             repository.blobs = blobs
+            if trust_cache and blobs.cache.path is not None:
+                blobs.on_suspicion = location.request_check
             yield repository
 
 

@@ -201,6 +201,7 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         else _good(good_ms, schedule.objects, schedule.size, now_ms),
         "lastError": _failure(schedule.failure),
         "lastVerification": _verification(schedule.verification),
+        "damagedGenerations": [format_date(each.made_ms) for each in schedule.damaged],
         "check": _check(schedule),
         "isOverdue": backups.record.is_overdue(schedule, now_ms),
         "state": runner.state,

@@ -50,6 +50,7 @@ from garage_lite.services.backup.source import (
     Page,
     StoredRow,
 )
+from garage_lite.services.backup.verdicts import NAMED_MAX
 
 OPERATION: Final = SOURCE_OPERATION
 PROTOCOL: Final = 2
@@ -112,6 +113,12 @@ class SourceServer:
                 return await self._open()
             case [None, "verification", str() as address, bool() as is_intact]:
                 return self._service.disks.note_verification(address, is_intact)
+            case [None, "older damage", str() as address, bytes() as names]:
+                starts = range(0, min(len(names), 32 * NAMED_MAX) - 31, 32)
+                packs = tuple(names[at : at + 32] for at in starts)
+                return await self._service.note_fields(
+                    address, is_check_requested=True, reported_packs=packs
+                )
             case [bytes() as id, *call]:
                 session = self._current(id)
                 if call == ["close"]:
@@ -401,3 +408,11 @@ async def note_verification(client: RpcClient, address: str, is_intact: bool) ->
     This needs no session. Raises BackupFailed, also for a node of an earlier release.
     """
     await _RemoteSource(client).call("verification", address, is_intact)
+
+
+async def note_older_damage(client: RpcClient, address: str, packs: Sequence[bytes]) -> None:
+    """Have the node check a backup whose older generations lack data, and read these packs.
+
+    Raises BackupFailed, also for a node of an earlier release.
+    """
+    await _RemoteSource(client).call("older damage", address, b"".join(packs))

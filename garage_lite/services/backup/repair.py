@@ -85,8 +85,8 @@ class Repair:
 
     async def committed(self) -> None:
         """Call this once the new generation is in the root."""
-        blobs = self._blobs
-        await note_written(blobs, self._repository.root, self._losses)
+        blobs, request_check = self._blobs, self._repository.location.request_check
+        await note_written(blobs, self._repository.root, self._losses, request_check)
         if self._verify_later is not None and not self._is_all_known:
             now_ms = self._repository.host.clock.now_ms()
             last_ms = int(await blobs.cache.get(_REQUESTED) or -FRIEND_PAUSE_MS)

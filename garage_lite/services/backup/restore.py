@@ -40,6 +40,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, RESTORE_MARKER
 from garage_lite.services.backup.destination import Destination, Plan, for_new_cluster, plan_restore
+from garage_lite.services.backup.errors import VERIFY_ADVICE
 from garage_lite.services.backup.filling import Filling
 from garage_lite.services.backup.generations import (
     DataMissing,
@@ -79,7 +80,7 @@ _USER_TABLES: Final = (
 READ_FIRST_BYTES_MAX: Final = 8192 * MIB
 """A folder up to this size is read in full before anything changes, which takes a few minutes."""
 _CONTENTS: Final = b"contents "
-_PARTIAL: Final = "Pass --partial to restore everything else."
+_PARTIAL: Final = f"Pass --partial to restore everything else. {VERIFY_ADVICE}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -164,7 +164,9 @@ class Runner:
 
     def _is_check_due(self, schedule: BackupSchedule, now_ms: int | None) -> bool:
         if now_ms is None:
-            return schedule.is_checked and self._now_s() - self._checked_s >= SAMPLE_SECONDS
+            is_late = self._now_s() - self._checked_s >= SAMPLE_SECONDS
+            is_requested = schedule.is_check_requested and not schedule.is_away
+            return schedule.is_checked and (is_late or is_requested)
         return schedule.is_sample_due(now_ms)
 
     async def _verify(self) -> None:

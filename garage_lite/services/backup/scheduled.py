@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
@@ -22,6 +22,7 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MIN,
     BackupSchedule,
     CheckPass,
+    DamagedGeneration,
     OldVersions,
     PassphraseRequired,
     Progress,
@@ -56,6 +57,8 @@ from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 log = logging.getLogger(__name__)
 
 Save = Callable[[CheckPass], Awaitable[None]]
+NoteDamaged = Callable[[str, Sequence[DamagedGeneration]], Awaitable[None]]
+"""Receives the id of a backup, and all of its generations that no run can repair."""
 T = TypeVar("T")
 _TEXT_CHARS_MAX: Final = 1024
 
@@ -66,8 +69,6 @@ class Finding(NamedTuple):
     message: str
     is_damage: bool
     """Whether the destination has lost or altered something that the next run can repair."""
-    is_history_damaged: bool = False
-    """Whether older generations were just found to have lost data, which no run can repair."""
 
 
 def check_request(address: str, interval_s: int | None, options: ScheduleOptions) -> str:
@@ -256,7 +257,12 @@ class Destination:
         return created.root, created.copied_bytes
 
     async def verify(
-        self, report: Callable[[Progress], None], schedule: BackupSchedule, save: Save, sample: bool
+        self,
+        report: Callable[[Progress], None],
+        schedule: BackupSchedule,
+        save: Save,
+        note_damaged: NoteDamaged,
+        sample: bool,
     ) -> Finding | None:
         """Make the daily check, or continue the verification. `save` records its position."""
         passes = list[CheckPass]()
@@ -270,7 +276,7 @@ class Destination:
         last_ms = None if schedule.verification is None else schedule.verification.at_ms
         now_ms = self._host.clock.now_ms()
         share = partial(check_share, schedule.address, last_ms=last_ms, now_ms=now_ms)
-        resumable = Resumable(schedule.check, saving, share)
+        resumable = Resumable(schedule.check, saving, share, schedule.reported_packs)
         if not sample:
             resumable = Resumable(schedule.full_check, saving)
         waiting = Waiting(self._log_outage, from_start=not sample and bool(schedule.full_check))
@@ -280,6 +286,8 @@ class Destination:
         except (BackupDamaged, NoBackup, WrongPassphrase) as error:
             is_unplugged = isinstance(error, NoBackup) and self._location.is_folder
             return Finding(error.message, is_damage=not is_unplugged)
+        if found.damaged is not None:
+            await note_damaged(found.root.id, found.damaged)
         if count := found.damage.count:
             then = "The next backup repairs it." if found.is_noted else "Check its disk."
             message = f"The backup is damaged (files or blocks affected: {count}). {then}"
@@ -288,11 +296,11 @@ class Destination:
             self._note(DiskEvent.SCRUB_FINISHED)
         if found.problems and not sample:
             return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
-        return Finding(" ".join(found.advice), False, found.is_advice_new) if found.advice else None
+        return Finding(" ".join(found.advice), False) if found.advice else None
 
     def _log_outage(self, cause: str) -> None:
         if cause:
             log.warning("The verification of %s waits: %s", self._location.address, cause)
 
-    async def generations(self) -> dict[str, Any]:
-        return generations_json(await describe(self._host, self._location))
+    async def generations(self, damaged: Sequence[DamagedGeneration]) -> dict[str, Any]:
+        return generations_json(await describe(self._host, self._location), damaged)

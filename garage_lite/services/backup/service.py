@@ -120,6 +120,7 @@ class BackupService(Destinations):
                 self.record.is_overdue(each, now_ms),
                 each.is_encrypted and self.secrets.of(each.address).is_unconfirmed,
                 _overdue_because(each, now_ms),
+                each.damage_news_ms(now_ms),
             )
             for each in self.record.destinations
             if not self.node.platform.is_trial_restore
@@ -168,7 +169,8 @@ class BackupService(Destinations):
         """Return the result of ListBackupGenerations. Raises InvalidArgument."""
         location = await self.location(address)
         async with _checking(location.address):
-            return await (await self.open(location)).generations()
+            destination = await self.open(location)
+            return await destination.generations(self.scheduled(address).damaged)
 
     def new_passphrase(self) -> str:
         return new_passphrase(self.host.entropy.token)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import OLDER_DAMAGE, DamagedGeneration, Progress
 from garage_lite.services.backup import format1
 from garage_lite.services.backup.damage_note import write_note
 from garage_lite.services.backup.generations import mark, shown_time
@@ -54,8 +54,10 @@ class Verified:
     problems: list[str]
     """What the newest generation lacks, although its files may be intact."""
     is_encrypted: bool
-    is_advice_new: bool
-    """False if the cache already knew the damage of each older generation."""
+    damaged: list[DamagedGeneration] | None
+    """The older generations that no run can repair. None if that shows only after the next run."""
+    kept_packs: list[bytes]
+    """The names of the damaged packs of which a generation lacks a blob."""
 
 
 async def verify(
@@ -97,8 +99,16 @@ async def verify(
         advice = _advice(root, older, is_repair_due=bool(newest.count))
         is_encrypted = repository.keys.is_encrypting
         await walk.finish()
-    is_new = any(each.count for each in found)
-    return Verified(root, damage, older_damage, advice, is_noted, problems, is_encrypted, is_new)
+    damaged = [
+        DamagedGeneration(root.id, each.summary.made_ms, lacking.count)
+        for each, lacking in zip(root.generations[1:], older, strict=True)
+        if lacking.count
+    ]
+    lasting = None if newest.count else damaged
+    kept = verdicts.kept_packs
+    return Verified(
+        root, damage, older_damage, advice, is_noted, problems, is_encrypted, lasting, kept
+    )
 
 
 async def _has_changed(repository: Repository) -> bool:
@@ -126,7 +136,7 @@ def _consequence(damage: Damage) -> str:
 
 def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
     lines = [
-        f"The generation from {shown_time(generation)} {_consequence(damage)}"
+        f"{OLDER_DAMAGE} {shown_time(generation)} {_consequence(damage)}"
         for generation, damage in zip(root.generations[1:], older, strict=True)
         if damage.count
     ]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -42,6 +42,8 @@ class Resumable:
     save: Callable[[CheckPass], Awaitable[None]]
     share: Callable[[int], int] | None = None
     """For the daily check: returns how many bytes to read of a backup of this size."""
+    reported: Sequence[bytes] = ()
+    """For the daily check: the names of packs that are said to be damaged."""
 
 
 class Meter:
@@ -94,6 +96,9 @@ class Walk:
                 break
             else:
                 await self._step(rows[0][0])
+        if self._share is None:  # A reader may have failed behind the position.
+            for number in await unread_suspects(self._blobs, SUSPECTS_MIN):
+                await self._check(number)
 
     async def finish(self) -> None:
         """Call this once the damage that was found has been noted."""
@@ -203,7 +208,9 @@ class Walk:
         most = max(SUSPECTS_MIN, self._state.due // pack.TARGET_BYTES[pack.Kind.DATA])
         for number in await unread_suspects(self._blobs, most):
             await check(number)
-        reported = await named_suspects(self._blobs, await self._reported())
+        names = self._resumable.reported if self._resumable else ()
+        paths = [pack.path_of(pack.Kind.DATA, name) for name in names]
+        reported = await named_suspects(self._blobs, [*paths, *await self._reported()])
         await read_claimed(reported[: most - len(self._read_early)], check)
 
     async def _reported(self) -> list[str]:

@@ -284,7 +284,7 @@ async def test_old_damage_is_read_and_is_news_only_once_and_may_end(marks):
     friend.flip(path, 100)
     friend.report = [path]
     found = await friend.check(1)
-    assert found.is_advice_new and not found.damage.count and DAMAGE_FOUND not in friend.stored
+    assert found.damaged and not found.damage.count and DAMAGE_FOUND not in friend.stored
     await friend.run(DATA[2:])
     await friend.check(1)
     friend.read_bytes.clear()
@@ -293,7 +293,7 @@ async def test_old_damage_is_read_and_is_news_only_once_and_may_end(marks):
     assert not [name for name, size in friend.read_bytes.items() if size > 2 * BLOCK_BYTES]
     assert path not in friend.read_bytes
     found = await friend.check(1)
-    assert found.older_damage.blocks == 2 and not found.is_advice_new and not marks
+    assert found.older_damage.blocks == 2 and found.damaged and not marks
     friend.flip(path, 100)
     while friend.recorded.position is not None:
         await friend.check(10**9)

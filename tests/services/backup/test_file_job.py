@@ -8,13 +8,10 @@ import pytest
 from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job import JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.backup import browsing, file_restore
 from garage_lite.services.backup.export_source import backup_source
 from garage_lite.services.backup.file_job import NodeFileRestore
-from garage_lite.services.backup.file_restore import FileRequest
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import open_repository
 from garage_lite.services.backup.pending_listings import PendingListings
@@ -22,6 +19,7 @@ from garage_lite.services.backup.repository import pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
 from garage_lite.services.export.exporter import Exporter
 from garage_lite.services.export.folder import open_folder
+from tests.services.backup.file_jobs import jobs_of, start
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     FRIEND,
@@ -58,29 +56,11 @@ class Link(Box):
         await super().write(name, buffers)
 
 
-async def jobs_of(running):
-    node, host = running.node, running.host
-    store = node.catalog, node.listing, node.objects, node.copies, node.uploads
-    services = JobServices(*store, host.clock, host.entropy)
-    files = JobFiles(host.files, "/node/meta/bucket-jobs")
-    return await BucketJobs(services, node.workers.runner, files).load()
-
-
 async def back_up(running, objects, address=FRIEND):
     await running.put(**objects)
     await running.service.set_schedule(address, options=OPTIONS)
     await run_all(running.service)
     return await running.node.buckets.create(global_alias="copy")
-
-
-async def start(running, target, address=FRIEND, prefix=""):
-    jobs, request = (
-        await jobs_of(running),
-        FileRequest(address, None, "photos", prefix, False, False),
-    )
-    job = NodeFileRestore(running.service, jobs.services, target, request)
-    jobs.start(job)
-    return job
 
 
 def after_four_objects(monkeypatch, action):

@@ -113,7 +113,9 @@ async def test_a_damaged_backup_changes_nothing_unless_a_partial_restore_is_want
     other = (await backed_up()).new_machine()
     damage(other, OBJECTS["a"])
     before = other.contents()
-    with pytest.raises(DataMissing, match=r"is damaged.*Nothing was changed.*--partial"):
+    with pytest.raises(
+        DataMissing, match=r"is damaged.*Nothing was changed.*--partial.*backup verify"
+    ):
         await other.restore()
     assert other.contents() == before and not other.files.exists("/node")
     assert (await other.restore(partial=True)).missing_blocks == 1

@@ -81,12 +81,15 @@ async def test_a_sample_alerts_missing_data_and_a_lost_generation_only_once(monk
         await asyncio.sleep(MINUTE)
         assert service.record.find(FRIEND).verification.is_sample
         assert "damaged" in service.observations()[0].error
-        for is_alerted in (True, False):
+        alerted = set()
+        for _ in range(2):
             await run_all(service)
             assert service.observations()[0].error is None
             await asyncio.sleep(2 * MINUTE + 20)
             assert "can't be restored" in service.record.find(FRIEND).verification.error
-            assert (service.observations()[0].error is not None) == is_alerted
+            assert service.observations()[0].error is None
+            alerted.add(service.observations()[0].damaged_ms)
+        assert len(alerted) == 1 and None not in alerted
 
 
 @pytest.mark.tier("medium")

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import (
     AsyncGenerator,
     AsyncIterator,
+    Awaitable,
     Callable,
     Coroutine,
     Iterable,
@@ -184,6 +185,9 @@ class Blobs:
         """This runs in the scratch database's thread."""
         self.is_index_damaged = False
         self.keeps_metadata = cache.path is not None
+        self.on_suspicion: Callable[[], Awaitable[None]] | None = None
+        """With it, a bad read makes its pack a suspect. It is called for each new suspect, and if
+        a listing shows a loss."""
         self._is_listed, self._is_audited = False, cache.is_new
         self._confirming = asyncio.Lock()
 
@@ -256,7 +260,10 @@ class Blobs:
                 await self.scratch.run(self.index.audit)
                 self._is_audited = True
             if not self._is_listed:
+                losses = await self.scratch.run(self.index.losses)
                 await self._refresh()
+                if self.on_suspicion and losses != await self.scratch.run(self.index.losses):
+                    await self.on_suspicion()
         return not was_listed
 
     def _are_contents_of(self, name: bytes, contents: bytes) -> bool:
@@ -304,7 +311,12 @@ class Blobs:
     async def read_range(self, wanted: Range) -> list[Blob]:
         first, last = wanted.entries[0], wanted.entries[-1]
         data = await self._read(wanted.kind, wanted.pack, first.offset, last.offset + last.length)
-        return await self.run(_verified, wanted.entries, data)
+        found = await self.run(_verified, wanted.entries, data)
+        if self.on_suspicion and (bad := [each.name for each in found if each.stored is None]):
+            is_new = await self.scratch.write(self.index.note_bad_read, wanted.pack, bad)
+            if is_new:
+                await self.on_suspicion()
+        return found
 
     async def find(self, blob: bytes) -> Blob:
         """Read a blob from the first pack that has a good copy. Damaged copies are tried last,

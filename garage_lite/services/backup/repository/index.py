@@ -274,6 +274,15 @@ class Index:
         if db.executemany(statement, ((blob, number) for blob in blobs)).rowcount > 0:
             self._count_loss()
 
+    def note_bad_read(self, name: bytes, blobs: Iterable[bytes]) -> bool:
+        """Make a pack a suspect, unless these copies are known as damaged. Return whether it was
+        none before. The copies still count, because the next read may succeed."""
+        statement = (
+            f"UPDATE packs SET is_suspect = {SUSPECT} WHERE id = ? AND is_suspect != {SUSPECT}"
+            " AND EXISTS (SELECT 1 FROM entries WHERE blob = ? AND pack = id AND NOT is_damaged)"
+        )
+        return self._db.executemany(statement, ((id_of(name), b) for b in blobs)).rowcount > 0
+
     def note_checked(self, number: int, is_intact: bool, bad: Collection[bytes]) -> bool:
         """Record what reading a whole file has shown, in place of what was known about it.
 

@@ -37,7 +37,7 @@ export function BackupBrowser({ query }) {
       return html`<div class="narrow"><${Field} label=${t("retrieve.generation")} name="generation">${(attributes) => html`
         <select ...${attributes} onChange=${(event) => go("settings", "backup", { ...place, at: event.target.value })}>${generations.map((each) => html`
           <option key=${each.madeAt} value=${each.madeAt} selected=${each.madeAt === at}>
-            ${[dateTime(each.madeAt), contentsOf(each), !each.isComplete && t("generations.incomplete")].filter(Boolean).join(" · ")}</option>`)}</select>`}<//></div>
+            ${[dateTime(each.madeAt), contentsOf(each), !each.isComplete && t("generations.incomplete"), each.isDamaged && t("generations.damaged")].filter(Boolean).join(" · ")}</option>`)}</select>`}<//></div>
         <${Generation} key=${at} place=${{ ...place, at }} started=${setJob} />`;
     }}<//>`;
 }

@@ -78,6 +78,7 @@ function Destination({ entry, place, open, reload }) {
     ${needsForce && html`<p class="hint">${t("destination.force_how")}</p>`}
     ${lastVerification && (lastVerification.error || !needsForce) && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>
       ${t(verdict, { when: dateTime(lastVerification.at), why: lastVerification.error })}<//>`}
+    ${entry.damagedGenerations.length > 0 && html`<${Notice} kind="warn">${t("generations.lacking", { list: entry.damagedGenerations.map((each) => dateTime(each)).join(" · ") })}<//>`}
     <${Checked} check=${entry.check} />
     <${History} entry=${entry} />
     <div class="row">

@@ -24,10 +24,11 @@ export function History({ entry }) {
       ${isOpen && entry.generations !== 0 && html`<${Generations} entry=${entry} />`}</div></details>`;
 }
 
-function Generations({ entry: { destination, generations: count, lastGood, lastError } }) {
-  const result = useQuery(() => read("ListBackupGenerations", { destination }), [destination, count, lastGood?.madeAt, lastError?.at]);
+function Generations({ entry: { destination, generations: count, lastGood, lastError, damagedGenerations } }) {
+  const result = useQuery(() => read("ListBackupGenerations", { destination }), [destination, count, lastGood?.madeAt, lastError?.at, damagedGenerations.join()]);
   return html`<${QueryResult} result=${result}>${({ generations }) => html`<ul class="names">${generations.map((each) => html`
-    <li key=${each.madeAt}><div><p>${dateTime(each.madeAt)} ${!each.isComplete && html`<${Tag} kind="warn">${t("generations.incomplete")}<//>`}</p>
+    <li key=${each.madeAt}><div><p>${dateTime(each.madeAt)} ${!each.isComplete && html`<${Tag} kind="warn">${t("generations.incomplete")}<//>`}
+      ${each.isDamaged && html`<${Tag} kind="bad">${t("generations.damaged")}<//>`}</p>
       <p class="soft small-text">${contentsOf(each)}</p>
       ${each.leftOut.length > 0 && html`<p class="small-text">${t("plan.left_out", { names: namesOf(each.leftOut) })}</p>`}
       ${each.problems.map((problem) => html`<p key=${problem} class="small-text">${serverText(problem)}</p>`)}</div></li>`)}</ul>`}<//>`;
