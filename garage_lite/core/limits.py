@@ -252,7 +252,7 @@ BACKUP_SQLITE_BYTES: Final = 3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES + 512
 """Above this for all jobs together, SQLite reuses its pages instead of adding any."""
 BACKUP_SNAPSHOT_CACHE_BYTES: Final = 512 * KIB
 """Each of the two caches of a run's snapshot."""
-BACKUP_BORROWED_BYTES: Final = 4 * MIB
+BACKUP_BORROWED_BYTES: Final = 8 * MIB
 BODY_BYTES_KEPT: Final = 8 * MIB
 """Each job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
 hundred uploads at once store shorter blocks."""
