@@ -42,6 +42,20 @@ def test_generated_passphrases_differ_and_are_recognized():
     [
         *("1", "Tr0ub4dor&3", "a" * 40, "abcd" * 10, "passwordpassword2026!", "19850412199007231"),
         *("qwertyuiopasdfghjklzxcvbnm", "12345678901234567890123456", "garage-lite-admin-2026"),
+        *("one two three four five", "OneTwoThreeFourFive!", "ten nine eight seven six five 2026"),
+        *("un, deux, trois, quatre, cinq, six", "a b c d e f g h i j k l", "z-y-x-w-v-u-t-s-r-q"),
+        *("Monday Tuesday Wednesday Thursday", "janvier février mars avril mai juin"),
+        *("lundi1 mardi2 mercredi3 jeudi4", "alpha bravo charlie delta echo"),
+        *("anticonstitutionnellement " * 2, "qwertyuiop asdfghjkl zxcvbnm", "a z e r t y u i o p"),
+        *(
+            "poiuytrewq lkjhgfdsa mnbvcxz",
+            "Correct-Horse-Battery-Staple",
+            "ceci est ma phrase secrète",
+        ),
+        *(
+            "The quick brown fox jumps over the lazy dog.",
+            "Être ou ne pas être, telle est la question",
+        ),
     ],
 )
 def test_a_short_or_predictable_passphrase_is_weak(chosen):
@@ -50,7 +64,14 @@ def test_a_short_or_predictable_passphrase_is_weak(chosen):
 
 @pytest.mark.parametrize(
     "chosen",
-    [WORDS, "correct horse battery staple", "vX9#kq2LmT0p-Zr7wYb4", "füße lampe öl zug wal"],
+    [
+        *(WORDS, "vX9#kq2LmT0p-Zr7wYb4", "füße lampe öl zug wal", "k#9$;Q!2@x%^7&*(m)+"),
+        *(
+            "Nouvel été caillou fenêtre orange",
+            "seven otters march past Monday",
+            "cat fog ink pew jam",
+        ),
+    ],
 )
 def test_a_long_varied_passphrase_is_not_weak(chosen):
     assert not is_weak_passphrase(chosen)

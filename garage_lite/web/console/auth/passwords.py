@@ -7,7 +7,9 @@ harder to guess.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+import unicodedata
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from garage_lite.core.text.coded import coded
@@ -41,6 +43,32 @@ _COMMON_WORDS: Final = (
     "raspberry", "raspberrypi", "secret", "computer", "internet", "michael", "jennifer",
     "test", "root", "user", "minio", "minioadmin", "storage", "server", "login", "default", "abc",
 )  # fmt: skip
+_SERIES: Final = """
+    zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen
+    sixteen seventeen eighteen nineteen twenty thirty forty fifty sixty seventy eighty ninety
+    hundred thousand first second third fourth fifth sixth seventh eighth ninth tenth
+    un deux trois quatre cinq sept huit neuf dix onze douze treize quatorze quinze seize vingt
+    trente quarante cinquante soixante cent mille premier deuxieme troisieme quatrieme cinquieme
+    monday tuesday wednesday thursday friday saturday sunday mon tue wed thu fri sat sun
+    lundi mardi mercredi jeudi vendredi samedi dimanche
+    january february march april may june july august september october november december
+    jan feb mar apr jun jul aug sep oct nov dec
+    janvier fevrier mars avril mai juin juillet aout septembre octobre novembre decembre
+    spring summer autumn winter printemps ete automne hiver
+    alpha alfa bravo charlie delta echo foxtrot golf hotel india juliet kilo lima mike
+    beta gamma epsilon zeta and et
+"""
+"""Words that people recite in order. Two or more in a row count for nothing."""
+_EXAMPLES: Final = """
+    correct horse battery staple, correct cheval batterie agrafe, cheval correct agrafe batterie,
+    the quick brown fox, jumps over the lazy dog, jumped over the lazy dog, lorem ipsum,
+    dolor sit amet, consectetur adipiscing elit, to be or not to be, that is the question,
+    etre ou ne pas etre, telle est la question, may the force be with you, open sesame,
+    que la force soit avec toi, sesame ouvre toi, portez ce vieux whisky, au juge blond qui fume,
+    liberte egalite fraternite, do re mi fa sol la si, this is my, this is a, ceci est ma,
+    ceci est mon, ceci est une, ceci est un, passphrase, phrase secrete, phrase de passe
+"""
+_UNPREDICTABLE_MIN: Final = 12
 
 
 def password_problem(password: str, names: Iterable[str] = ()) -> str | None:
@@ -75,14 +103,31 @@ def is_weak_passphrase(passphrase: str) -> bool:
     """Return whether it is too weak for a backup, which can be attacked offline for years.
 
     Common words don't count towards its length, and neither does a character that continues a
-    repetition or a row of keys. This can't recognize a well-known sentence.
+    repetition or a row of keys. This recognizes only a few well-known sentences.
     """
-    rest = _without_words(passphrase.lower())
-    counted = [
-        character
-        for at, character in enumerate(rest)
-        if at < 2
-        or not any(rest[at - 2 : at + 1] in known for known in (rest[:at], *_KEY_SEQUENCES))
-    ]
+    folded = unicodedata.normalize("NFC", passphrase).lower()
+    counted = _counted(_without_words(folded), _KEY_SEQUENCES)
     is_number = not any(character.isalpha() for character in counted)
-    return len(counted) < PASSPHRASE_LENGTH_MIN * (1.5 if is_number else 1)
+    return len(counted) < PASSPHRASE_LENGTH_MIN * (1.5 if is_number else 1) or _is_recited(folded)
+
+
+def _counted(text: str, rows: Sequence[str]) -> list[str]:
+    return [
+        character
+        for at, character in enumerate(text)
+        if at < 2 or not any(text[at - 2 : at + 1] in known for known in (text[:at], *rows))
+    ]
+
+
+def _is_recited(folded: str) -> bool:
+    """Return whether it is mostly a series, an example or one repeated word, whatever its accents
+    and separators."""
+    whole = "".join(filter(str.isalnum, unicodedata.normalize("NFD", folded)))
+    letters = "".join(filter(str.isalpha, whole))
+    if len(letters) >= _UNPREDICTABLE_MIN and letters in (letters * 2)[1:-1]:
+        return True
+    series = "|".join(sorted(_SERIES.split(), key=len, reverse=True))
+    examples = "".join(_EXAMPLES.split()).replace(",", "|")
+    rest = _without_words(re.sub(rf"{examples}|(?:(?:{series})\d*){{2,}}", "", whole))
+    left = len(_counted(rest, [*_KEY_SEQUENCES, *(row[::-1] for row in _KEY_SEQUENCES)]))
+    return left < _UNPREDICTABLE_MIN and 2 * left < len(whole)
