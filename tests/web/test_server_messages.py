@@ -167,3 +167,26 @@ def test_the_cause_within_a_text_is_translated():
     assert translate("en", "place.failed", why="Run `garage-lite doctor`.").endswith(
         "Run “garage-lite doctor”."
     )
+
+
+@pytest.mark.parametrize(
+    "full",
+    [
+        "The disk of /usb is full. Free some space there or use a larger disk.",
+        "The space at friend:ben is full. Ask your friend for more. Files that were deleted or"
+        " replaced there still count for 30 days.",
+        "friend:ben is full or too small: this run needs at least 3.0 MB, and 2.6 MB are free"
+        " there, so it has stopped before sending that. Leave buckets out (--leave-out), keep fewer"
+        " generations, or ask your friend for more.",
+    ],
+)
+def test_what_became_of_the_space_is_translated_after_each_refusal(full):
+    for outcome in (
+        "1.5 MB of removed files come back in about 9 days.",
+        "1.5 MB of removed files come back within about 31 days.",
+        "Only 1.5 MB of removed files come back within about 31 days, and about 6 MB are lacking.",
+        "1.5 MB that no generation needs were removed.",
+    ):
+        parts = [translate_message("fr", each) for each in (full, outcome)]
+        assert translate_message("fr", f"{full} {outcome}") == " ".join(parts)
+        assert "supprimés" in parts[1] and "Only" not in parts[1]

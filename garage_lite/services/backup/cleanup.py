@@ -190,12 +190,15 @@ async def _coming_back(repository: Repository, lacking: int) -> str:
     """Say how much space the removed files give back, and when."""
     assert repository.vault is not None
     held, days = await _held_bytes(repository), repository.vault.keep_days + 1
-    when = f"within about {days} days"
     at_ms, removed = json.loads(await repository.blobs.cache.get(_REMOVED) or b"[0, 0]")
-    days -= (repository.host.clock.now_ms() - at_ms) // _DAY_MS
-    if lacking <= removed <= held and 1 < days <= repository.vault.keep_days + 1:
-        held, when = removed, f"in about {days} days"
-    text = f"{format_size(held)} of removed files come back {when}"
+    left = days - (repository.host.clock.now_ms() - at_ms) // _DAY_MS
+    if lacking <= removed <= held and 1 < left <= days:
+        size = format_size(removed)
+        return f"{size} of removed files come back in about {left} days." if removed else ""
+    size = format_size(held)
     if held < lacking:
-        return f"Only {text}, and about {format_size(lacking)} are lacking."
-    return f"{text}." if held else ""
+        return (
+            f"Only {size} of removed files come back within about {days} days, and about"
+            f" {format_size(lacking)} are lacking."
+        )
+    return f"{size} of removed files come back within about {days} days." if held else ""
