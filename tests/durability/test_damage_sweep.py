@@ -140,6 +140,14 @@ async def readable_with_the_damage(site: Site) -> set[Name]:
     return found
 
 
+BACKUP_ACTIONS = {
+    "check_backup",
+    "backup_after_loss",
+    "backup_after_repair",
+    "backup_with_all_nodes",
+}
+
+
 async def repair_backup(site: Site) -> None:
     """Verify the backup, and begin a new one if that is the advice."""
     machine = site.first
@@ -151,7 +159,7 @@ async def repair_backup(site: Site) -> None:
     await site.until(lambda: machine.backups.record.schedule.verification is not None)
     await machine.back_up()
     if (failure := machine.backups.record.schedule.failure) is not None:
-        assert "check_backup" in await machine.troubles()
+        assert BACKUP_ACTIONS.intersection(await machine.troubles())
         assert re.search("schedule again|new or empty folder", failure.message), failure.message
         machine.files.rename(FOLDER, "/usb/earlier")
         await machine.run(lambda _: machine.backups.set_schedule(FOLDER, DAY, force=False))
@@ -209,7 +217,8 @@ async def accept_and_go_on(site: Site, expected: set[Name]) -> None:
     await site.pass_time(EVERY_DELAY[3:])
     assert not keys(expected - await site.readable()), "accepting the loss has cost these"
     # Backups stay incomplete for as long as an unreadable object is listed.
-    if expected == set(site.stored.objects) and "check_backup" in await site.first.troubles():
+    is_whole = expected == set(site.stored.objects)
+    if is_whole and BACKUP_ACTIONS.intersection(await site.first.troubles()):
         await repair_backup(site)
     finished = await site.finish_upload()
     if expected == set(site.stored.objects):

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final
 
+from garage_lite.core.health.backups import INCOMPLETE
 from garage_lite.core.health.disks import (
     TAKES_WRITES,
     UNAVAILABLE,
@@ -557,6 +558,8 @@ def _backup_conditions(
 ) -> Iterator[HealthCondition]:
     for at, backup in enumerate(observed.backups):
         cause = {"because": backup.overdue_because} if backup.overdue_because else {}
+        if backup.error is not None and backup.error.startswith(INCOMPLETE):
+            cause["reason"] = backup.error
         for kind, is_active, more in (
             (ConditionKind.BACKUP_FAILED, backup.error is not None, {"reason": backup.error}),
             (ConditionKind.BACKUP_OVERDUE, backup.is_overdue, cause),

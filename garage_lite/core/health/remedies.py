@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, NamedTuple
 
+from garage_lite.core.health.backups import INCOMPLETE
 from garage_lite.core.health.conditions import (
     BACKUP_KINDS,
     KIND_OF_LOSS,
@@ -352,5 +353,10 @@ def _backup_action(condition: HealthCondition) -> str:
         return "see_damaged_generations"
     if cause := condition.detail.get("because"):
         return "resume_backup" if cause == "paused" else "follow_backup"
+    if (reason := condition.detail.get("reason", "")).startswith(INCOMPLETE):
+        if "has a loss that is not accepted yet" in reason:
+            return "backup_after_loss"
+        is_offline = "Too few nodes were reachable" in reason or "no reachable node" in reason
+        return "backup_with_all_nodes" if is_offline else "backup_after_repair"
     is_folder = condition.detail.get("path", "/").startswith("/")
     return "check_backup" if is_folder else "check_offsite_backup"

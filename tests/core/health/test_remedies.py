@@ -6,7 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.backups import INCOMPLETE, UNACCEPTED
+from garage_lite.core.health.conditions import (
+    BackupObservation,
+    ConditionKind,
+    HealthCondition,
+    Observations,
+    conditions,
+)
 from garage_lite.core.health.remedies import (
     NodeRoleStatus,
     RemedyAction,
@@ -178,3 +185,20 @@ def test_a_single_node_is_offered_what_helps_it(kind, detail, expected) -> None:
     single = Situation(Safety(1, 1, False, True), ROLES[:1], (), 1, False)
     (problem,) = problems_of([(HealthCondition(kind, "a", detail), 5)], single)
     assert [action.name for action in problem.actions] == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        ("friend:ben does not answer.", "check_offsite_backup"),
+        (f"{INCOMPLETE} {UNACCEPTED} (older metadata).", "backup_after_loss"),
+        (f"{INCOMPLETE} Node 12ab has a loss that is not accepted yet.", "backup_after_loss"),
+        (f"{INCOMPLETE} Blocks that no reachable node has: 2", "backup_with_all_nodes"),
+        (f"{INCOMPLETE} Blocks that the node has lost: 2", "backup_after_repair"),
+    ],
+)
+def test_the_advice_for_a_failed_and_overdue_backup_fits_the_cause(error, expected):
+    backup = BackupObservation("friend:ben", error, is_overdue=True)
+    found = [(each, 0) for each in conditions(Observations("a", 0, (), backups=(backup,)))]
+    problems = problems_of(found, SITUATION)
+    assert [[action.name for action in each.actions] for each in problems] == [[expected]] * 2
