@@ -67,6 +67,18 @@ def test_a_bucket_is_left_out_and_two_folders_take_turns(page, node, tmp_path):
     node.asked("SetBackupSchedule", {"remove": True})
 
 
+def test_folders_with_the_same_name_have_different_titles(page, node, tmp_path):
+    folders = [tmp_path / "one/bk", tmp_path / "two/bk", tmp_path / "two/other"]
+    for folder in folders:
+        folder.parent.mkdir(exist_ok=True)
+        node.asked("SetBackupSchedule", {"destination": str(folder), "add": True, "force": True})
+    page.goto(f"{node.url}/#/")
+    for name in (*folders[:2], "other"):
+        expect(page.get_by_role("heading", name=f"Folder {name}", exact=True)).to_be_visible(**SLOW)
+    look(page, "plan-same-names")
+    node.asked("SetBackupSchedule", {"remove": True})
+
+
 def test_the_owner_is_told_a_lifecycle_rule_and_a_friends_space(page, node, tmp_path):
     other = Machine(tmp_path)
     try:

@@ -65,7 +65,7 @@ function Destination({ entry, place, open, reload }) {
   return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
     <div><div class="spread"><h3>${titleOf(entry, place)}</h3>
       <${Tag} kind=${isEncrypted ? "good" : ""}>${t(isEncrypted ? "destination.encrypted" : "destination.plain")}<//></div>
-      ${entry.kind !== "friend" && !place?.isDisk && html`<p class="soft small-text mono">${sanitizeName(destination)}</p>`}</div>
+      ${entry.kind !== "friend" && !place?.isDisk && !place?.sharesTitle && html`<p class="soft small-text mono">${sanitizeName(destination)}</p>`}</div>
     <${LastGood} ...${entry} /><${PlanNotices} entry=${entry} />
     ${!entry.isPassphraseConfirmed && html`<${Notice} kind="warn" action=${opener("confirm", t("sheet.confirm"))}>${t("sheet.unconfirmed")}<//>`}
     ${entry.suggestsHistory && html`<${Notice} action=${opener("history", t("generations.keep"))}>${t("generations.suggestion")}<//>`}

@@ -16,19 +16,27 @@ export async function kitState() {
   return kit?.isCurrent ? "current" : kit?.madeAt ? "old" : "missing";
 }
 
-/** Return what the console knows about the disk of each folder, by address. */
+/** Return what the console knows about the disk of each folder, by address. Destinations that would
+ * have the same title get `sharesTitle`. */
 export function usePlaces(status) {
   const folders = (status?.destinations ?? []).filter(({ kind }) => kind === "folder");
   const state = JSON.stringify(folders.map(({ destination, lastError }) => [destination, Boolean(lastError)]));
-  return useQuery(async () => (folders.length ? request("/api/backup/places") : {}), [state]).data ?? {};
+  const places = { ...useQuery(async () => (folders.length ? request("/api/backup/places") : {}), [state]).data };
+  const titles = (status?.destinations ?? []).map((each) => [each.destination, titleOf(each, places[each.destination])]);
+  for (const [address, title] of titles) {
+    if (titles.filter((other) => other[1] === title).length > 1) places[address] = { ...places[address], sharesTitle: true };
+  }
+  return places;
 }
 
 /** Return a destination's name for people, such as "Disk WD Elements". */
 export function titleOf({ destination, kind }, place) {
   if (kind === "friend") return t("backup.at_friend", { name: sanitizeName(destination.replace("friend:", "")) });
-  if (kind === "s3") return t("backup.at_server", { name: sanitizeName(destination.split("/")[2]) });
-  if (place?.isDisk) return place.diskName ? t("backup.on_disk", { name: sanitizeName(place.diskName) }) : t("backup.on_a_disk");
-  return t(place ? "backup.in_folder" : "backup.in_disk_or_folder", { name: sanitizeName(destination.split("/").at(-1)) });
+  if (kind === "s3") return t("backup.at_server", { name: sanitizeName(destination.split("/").slice(2, place?.sharesTitle ? undefined : 3).join("/")) });
+  const name = sanitizeName(place?.sharesTitle ? destination : destination.split("/").at(-1));
+  if (!place?.isDisk) return t(place?.isDisk === false ? "backup.in_folder" : "backup.in_disk_or_folder", { name });
+  const title = place.diskName ? t("backup.on_disk", { name: sanitizeName(place.diskName) }) : t("backup.on_a_disk");
+  return place.sharesTitle ? `${title} (${name})` : title;
 }
 
 export const namesOf = (buckets) => buckets.map(({ name }) => sanitizeName(name)).join(", ");
