@@ -7,7 +7,7 @@ import contextlib
 import functools
 import logging
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.format import StoredBlock
@@ -98,11 +98,17 @@ class _Destination:
         self.key_file: bytes | None = None
         self.outdated: set[WrappedKey] = set()
         """The wrapped keys that only a former passphrase has opened."""
+        self.passphrase = location.passphrase
+        """The location's passphrase, in the Unicode form that has opened the backup."""
         self._unwrap = functools.lru_cache(2)(self._derive_keys)
         self._recovered: roots.Found | None = None
 
     def _derive_keys(self, wrapped: WrappedKey) -> Keys | None:
         keys = Keys.unwrap(wrapped, self.location.passphrase or "")
+        if keys is not None and keys.opened_with in self.location.former_passphrases:
+            self.outdated.add(wrapped)
+        elif keys is not None:
+            self.passphrase = keys.opened_with
         for former in self.location.former_passphrases:
             if keys is None and (keys := Keys.unwrap(wrapped, former)) is not None:
                 self.outdated.add(wrapped)
@@ -490,6 +496,8 @@ class Description:
     """Whether a verification has found damage that no run has repaired yet."""
     root: Root | None
     """None if the backup is encrypted and no passphrase was given."""
+    passphrase: str | None = field(default=None, repr=False, compare=False)
+    """The given one in the form that a node must store, because older releases try no other."""
 
     @property
     def newest(self) -> Generation:
@@ -519,4 +527,5 @@ async def describe(host: Host, location: Location) -> Description:
             if location.passphrase:
                 raise
         is_encrypted = roots.is_encrypted({**destination.copies, KEY_FILE: destination.key_file})
-        return Description(location.address, is_encrypted, await destination.damage_found(), root)
+        is_damaged = await destination.damage_found()
+        return Description(location.address, is_encrypted, is_damaged, root, destination.passphrase)

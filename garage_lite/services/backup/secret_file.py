@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import unicodedata
 from collections.abc import Collection
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final
@@ -58,6 +59,8 @@ class Secrets:
         secrets = self
         if options.passphrase is not None:
             passphrase = normal_passphrase(options.passphrase)
+            if self.passphrase and _composed(passphrase) == _composed(self.passphrase):
+                passphrase = self.passphrase
             # With former ones, a typing error would become the backup's passphrase.
             former = self.former if passphrase == self.passphrase else ()
             secrets = replace(secrets, passphrase=passphrase, is_unconfirmed=False, former=former)
@@ -81,6 +84,10 @@ class Secrets:
         known = (each for each in (self.passphrase, *self.former) if each and each != passphrase)
         former = tuple(known)[:FORMER_MAX]
         return replace(self, passphrase=passphrase, is_unconfirmed=is_unconfirmed, former=former)
+
+
+def _composed(passphrase: str) -> str:
+    return unicodedata.normalize("NFC", passphrase)
 
 
 def with_confirmed(content: bytes, typed: str) -> bytes:

@@ -301,6 +301,8 @@ class BackupService(Destinations):
         secrets = before.changed(options)
         found = await (await self.open(self.location_of(wanted, secrets))).describe()
         root = None if found is None else found.root
+        if found is not None and found.passphrase:
+            secrets = replace(secrets, passphrase=found.passphrase)
         is_encrypted = wanted.is_encrypted or (found is not None and found.is_encrypted)
         wanted = wanted._replace(is_encrypted=is_encrypted)
         # A new disk at a scheduled address gets the passphrase that the owner has written down.

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import unicodedata
 from dataclasses import replace
 
 import pytest
@@ -251,3 +252,25 @@ async def test_a_trial_writes_nothing_until_it_is_made_the_real_node():
         assert other.contents("/usb") != before[0]
         with pytest.raises(CallerError, match="not a trial"):
             await service.end_trial()
+
+
+@medium
+@pytest.mark.parametrize("forms", [("NFC", "NFD"), ("NFD", "NFC")])
+@simulated
+async def test_accents_open_a_backup_in_either_form_and_the_node_keeps_the_one_that_works(forms):
+    stored, typed = (unicodedata.normalize(form, "été fenêtre caillou") for form in forms)
+    host = SimHost()
+    async with serving(host) as (node, service):
+        await node.put(a=content(1))
+        await node.back_up(path=Location(FOLDER, stored, encrypt=True))
+        await service.set_schedule(FOLDER, DAY, False, ScheduleOptions(passphrase=typed))
+        await run_all(service)
+        good = service.record.last_good
+        assert service.passphrase_of(FOLDER) == stored and good is not None
+        other = host.new_machine()
+    await other.restore(path=Location(FOLDER, typed, encrypt=True))
+    async with serving(other) as (node, service):
+        assert service.passphrase_of(FOLDER) == stored
+        assert service.record.last_good == good
+        assert service.record.find(FOLDER).good_ms == good.made_ms
+    assert Keys.unwrap(parse_root(in_folder(other)(ROOT)).wrapped, typed).opened_with == stored

@@ -12,6 +12,7 @@ endian). A segment therefore can't be moved to another place or another file.
 
 from __future__ import annotations
 
+import unicodedata
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NamedTuple
 
@@ -61,12 +62,20 @@ def _passphrase_box(passphrase: str, passes: int, memory_kib: int, salt: bytes) 
     return SecretBox(_derived.get(name) or one_at_a_time(derive))
 
 
+def unicode_forms(passphrase: str) -> list[str]:
+    """Return the passphrase, and then its other normal forms. Systems encode accents either way."""
+    composed, decomposed = (unicodedata.normalize(form, passphrase) for form in ("NFC", "NFD"))
+    return list(dict.fromkeys((passphrase, composed, decomposed)))
+
+
 class Keys:
     """Names and encrypts the files of a backup. Without a master key, nothing is encrypted."""
 
     def __init__(self, master: bytes | None = None, wrapped: WrappedKey | None = None) -> None:
         self.wrapped, self._master = wrapped, master
         self.is_encrypting = master is not None
+        self.opened_with: str | None = None
+        """The form of the passphrase with which `unwrap` succeeded."""
         self._name_key = self._box_key = self._message_key = bytes(32)
         if master is not None:
             self._name_key = blake3(b"names", key=master).digest()
@@ -90,12 +99,16 @@ class Keys:
     def unwrap(cls, wrapped: WrappedKey, passphrase: str) -> Keys | None:
         """Return None if the passphrase is wrong. This takes a fraction of a second."""
         passes, memory_kib, salt, sealed = wrapped
-        box = _passphrase_box(passphrase, passes, memory_kib, salt)
-        try:
-            master = box.decrypt(sealed)
-        except CryptoError:
-            return None
-        return cls(master, wrapped) if len(master) == 32 else None
+        for form in unicode_forms(passphrase):
+            try:
+                master = _passphrase_box(form, passes, memory_kib, salt).decrypt(sealed)
+            except CryptoError:
+                continue
+            if len(master) == 32:
+                keys = cls(master, wrapped)
+                keys.opened_with = form
+                return keys
+        return None
 
     def name_of(self, contents: bytes) -> bytes:
         return blake3(contents, key=self._name_key).digest()
