@@ -97,9 +97,9 @@ class BackupRestore:
 
     async def states(self, recovery_code: str) -> list[tuple[int, bool]]:
         from garage_lite.services.friends.codes import decode_recovery
-        from garage_lite.services.friends.recovery import history
+        from garage_lite.services.friends.recovery import usable_history
 
-        found = await history(decode_recovery(recovery_code), Host().entropy)
+        found = await usable_history(decode_recovery(recovery_code), Host().entropy)
         return [(each.time_us, each.size is None) for each in found]
 
     def start(self, plan: RestorePlan, *, is_continued: bool = False) -> None:

@@ -12,7 +12,7 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
@@ -24,6 +24,9 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.left_out import left_out_of, listed
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
+
+if TYPE_CHECKING:
+    from garage_lite.services.friends.recovery import Recovered
 
 log = logging.getLogger(__name__)
 
@@ -67,8 +70,8 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
     ] or [replace(place, problem=f"The first backup into {place.path} has not finished.")]
 
 
-async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, bool]:
-    """Return the location for a recovery code, and whether it shows an earlier state."""
+async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, Recovered]:
+    """Return the location for a recovery code, and which state it shows."""
     from garage_lite.services.backup.passphrase import normal_passphrase
     from garage_lite.services.friends.codes import decode_recovery
     from garage_lite.services.friends.recovery import recover
@@ -84,7 +87,7 @@ async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, bool]:
         connect=found.connect,
         is_compromised=found.is_compromised,
     )
-    return location, found.earlier_ms is not None
+    return location, found
 
 
 async def described(places: list[FoundBackup]) -> list[FoundBackup]:
@@ -191,10 +194,15 @@ class BackupSearch:
         """Like `read_generations`, at the place of `backup`. Raises Refused."""
         try:
             if access.recovery_code is not None:
-                location, is_earlier = await _at_friend(access.recovery_code, access)
+                location, state = await _at_friend(access.recovery_code, access)
                 found = await read_generations(FoundBackup(location.address), location)
                 return [
-                    replace(each, is_earlier=is_earlier, is_compromised=location.is_compromised)
+                    replace(
+                        each,
+                        is_earlier=state.earlier_ms is not None,
+                        is_newer_locked=state.is_newer_locked,
+                        is_compromised=state.is_compromised,
+                    )
                     for each in found
                 ]
             async with self.located(backup, access) as location:

@@ -31,7 +31,7 @@ from tests.e2e.backup_pages import (
 )
 from tests.e2e.browser import PASSWORD, opened, picture
 from tests.privileged.host import SimDisk
-from tests.services.friends.two_nodes import back_up, befriended
+from tests.services.friends.two_nodes import back_up, befriended, shown
 from tests.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
@@ -428,10 +428,30 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
         assert (tmp_path / "usb/garage-lite-backups/friend-anna/garage-lite-backup").exists()
 
 
+def try_the_old_passphrase(page, code, old, new):
+    """Begin and end on the list of states."""
+    page.get_by_role("radio", name="Newest state").check()
+    press(page, "Next")
+    expect(page.locator("main")).not_to_contain_text("friend:")
+    enter_passphrase(page, old)
+    expect(page.get_by_text("may have been changed")).to_be_visible(**SLOW)
+    picture(page, "restore-old-passphrase")
+    page.get_by_role("link", name="Enter another passphrase").click()
+    enter_passphrase(page, new)
+    expect(page.get_by_role("radio", name="Newest")).to_be_checked(**SLOW)
+    expect(page.get_by_text("may have been changed")).to_have_count(0)
+    page.get_by_role("link", name="Back", exact=True).click()
+    expect(page.get_by_role("radio", name="Newest state")).to_be_visible(**SLOW)
+    page.get_by_role("link", name="Back", exact=True).click()
+    expect(page.get_by_label("Recovery code")).to_have_value(code)
+    press(page, "Next")
+
+
 def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path):
     with contextlib.ExitStack() as stack:
         host, guest, passphrase, code = befriended(stack, tmp_path)
         back_up(guest)
+        (changed,) = shown(guest.cli("backup", "passphrase", "friend:ben", timeout=120))
         box, _ = stack.enter_context(running_box(tmp_path / "new"))
         with opened(browser, java_script_enabled=False) as (page, _):
             claim(page, box)
@@ -442,11 +462,13 @@ def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path
             page.get_by_label("Choose from the earlier states").check()
             press(page, "Next")
             states = page.get_by_role("radio", name="Received")
-            expect(states).to_have_count(guest.cli("friend", "history", code).count("written"))
+            written = guest.cli("friend", "history", code).count("written")
+            expect(states).to_have_count(written - 1)  # The oldest one has no generation.
             picture(page, "restore-states")
             page.set_viewport_size({"width": 360, "height": 740})
             picture(page, "restore-states-narrow")
-            states.nth(states.count() - 2).check()  # The oldest one has no generation.
+            try_the_old_passphrase(page, code, passphrase, changed)
+            states.last.check()
             press(page, "Next")
             enter_passphrase(page, passphrase)
             page.get_by_label("This is only a trial").check()

@@ -31,6 +31,14 @@ from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
 KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")
+_NEWER_UNUSABLE: Final = (
+    "The newest state of the backup is deleted, damaged or replaced, or has no such generation."
+)
+_NEWER_LOCKED: Final = (
+    "This passphrase opens only older data. The backup has a newer state, whose passphrase may have"
+    " been changed. If you changed it, stop and use the new one. If not, someone else may have"
+    " replaced the backup."
+)
 
 
 def absolute_path(path: str) -> str:
@@ -198,9 +206,9 @@ async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Locati
     at_ms = time_ms(context.values.get("to"))
     found = await recover(code, passphrase, host.entropy, at_ms=at_ms, on_wait=announce_wait)
     if found.earlier_ms is not None:
+        cause = _NEWER_LOCKED if found.is_newer_locked else _NEWER_UNUSABLE
         print_warning(
-            "The newest state of the backup is deleted, damaged or replaced, or has no such"
-            " generation. Using the state that the friend's box received at"
+            f"{cause} Using the state that the friend's box received at"
             f" {format_time(format_date(found.earlier_ms))}."
         )
     return Location(

@@ -24,9 +24,10 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.repository.backend import KEY_FILE, Backend, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys, WrappedKey
-from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.repository.pack import PACKS, name_in
 from garage_lite.services.backup.repository.root import (
     KEY_FILE_BYTES_MAX,
+    PADDING_BYTES,
     ROOT,
     ROOT_BYTES_MAX,
     ROOT_COPY,
@@ -47,6 +48,8 @@ _UNUSABLE, _LOCKED, _OPENED = 1, 2, 3
 _ROOTS_MAX: Final = 200
 """Versions of the root that are tried. A code with a time skips a flood of them."""
 _KEY_FILES_MAX: Final = 8
+_EMPTY_STATES_MAX: Final = 4
+"""So many of the oldest states are checked for packs. Each check may list the whole backup."""
 
 
 class State(NamedTuple):
@@ -59,6 +62,8 @@ class State(NamedTuple):
     is_newest: bool = True
     is_newest_usable: bool = False
     key_file: bytes | None = None
+    is_newer_locked: bool = False
+    """Whether a newer state is intact, but the passphrase does not open it."""
 
 
 class Recovered(NamedTuple):
@@ -67,6 +72,8 @@ class Recovered(NamedTuple):
     """If a newer state had to be skipped, the time of the one that was chosen."""
     is_compromised: bool
     """Whether the code has a time, or the newest state of the backup is unusable."""
+    is_newer_locked: bool = False
+    """See `State`. The passphrase may have been changed."""
 
 
 @contextlib.asynccontextmanager
@@ -117,6 +124,26 @@ async def history(
     """Return the states that the host still has, newest first. Raises BackupFailed."""
     async with connected(code, entropy, on_wait) as backend:
         return await backend.history(ROOT, code.before_us or LATEST_US)
+
+
+async def usable_history(code: RecoveryCode, entropy: Entropy) -> list[Version]:
+    """Like `history`, without the states of which it is clear even without the passphrase that
+    they have no generation: those that are too short, or older than every pack."""
+    async with connected(code, entropy) as backend:
+        found = await backend.history(ROOT, code.before_us or LATEST_US)
+        found = [each for each in found if each.size is None or each.size > PADDING_BYTES]
+        for _ in range(_EMPTY_STATES_MAX):
+            if not found or await _had_packs(backend, found[-1].time_us + 1):
+                break
+            found.pop()
+        return found
+
+
+async def _had_packs(backend: FriendBackend, before_us: int) -> bool:
+    async for batch in backend.files(PACKS, before_us):
+        if batch:
+            return True
+    return False
 
 
 async def root_versions(backend: FriendBackend, before_us: int) -> list[tuple[str, Version]]:
@@ -171,7 +198,7 @@ async def choose_state(
     key_files = await _key_files(backend)
     newest_key_file = next((content for _, content in key_files), None)
     best_rank, best, is_newest_usable = 0, State(None, key_file=newest_key_file), False
-    until_us = before_us or LATEST_US
+    until_us, is_newer_locked = before_us or LATEST_US, False
     for number, (name, version) in enumerate(await root_versions(backend, before_us)):
         data = version.size and await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
         if data:
@@ -181,9 +208,11 @@ async def choose_state(
             state = State(shown, version.time_us, until_us, number == 0, is_newest_usable, key_file)
             is_early = made and (at_ms is None or min(made) <= at_ms)
             if is_early or (rank == _LOCKED and not passphrase):
-                return state
-            if rank + bool(made) > best_rank:
+                return state._replace(is_newer_locked=is_newer_locked)
+            # An old passphrase must be reported as such, and not by what its states lack.
+            if rank + bool(made) > best_rank and (made or not is_newer_locked):
                 best_rank, best = rank + bool(made), state._replace(is_newest=True)
+            is_newer_locked |= rank == _LOCKED
         until_us = version.time_us
     return best
 
@@ -244,4 +273,5 @@ async def recover(
             yield EarlierBackend(backend, state)
 
     earlier_ms = None if state.is_newest else state.time_us // 1000
-    return Recovered(connect, earlier_ms, bool(code.before_us) or not state.is_newest_usable)
+    is_compromised = bool(code.before_us) or not state.is_newest_usable
+    return Recovered(connect, earlier_ms, is_compromised, state.is_newer_locked)

@@ -182,6 +182,18 @@ async def test_a_new_passphrase_opens_earlier_states_and_an_old_one_no_later_one
     assert parse_root(earlier.root).wrapped == parse_root(earlier.key_file).wrapped == new.wrapped
     by_old = await recovery.choose_state(backend, PASSPHRASE)
     assert by_old.time_us == first_us and not by_old.is_newest_usable
+    assert by_old.is_newer_locked and not earlier.is_newer_locked
+
+
+async def test_the_states_on_offer_leave_out_those_that_can_have_no_generation(pair):
+    backend, keys, code = pair[1].backend(), new_keys(), pair[1].friends.recovery_code("host")
+    await write_root(backend, root_file(keys))
+    assert await recovery.usable_history(code, ENTROPY) == []
+    await back_up(backend, keys)
+    await write_root(backend, b"junk")
+    _, good, _ = await recovery.history(code, ENTROPY)
+    assert await recovery.usable_history(code, ENTROPY) == [good]
+    assert not (await recovery.choose_state(backend, PASSPHRASE)).is_newer_locked
 
 
 def folder_with(path, files):

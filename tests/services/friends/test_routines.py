@@ -49,7 +49,8 @@ def test_a_backup_gets_a_new_passphrase_and_is_carried_home(
     (new,) = shown(guest.cli("backup", "passphrase", "friend:ben", timeout=120))
     assert "confirm its passphrase" in guest.cli("backup", "status")
     run(new, "-c", guest.config, "backup", "confirm", "friend:ben")
-    assert "Using the state" in run(old, "backup", "list", code)
+    listing = run(old, "backup", "list", code)
+    assert "Using the state" in listing and "may have been changed" in listing
     assert "intact" in run(new, "backup", "verify", code)
     guest.wipe()
 

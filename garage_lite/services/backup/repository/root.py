@@ -44,7 +44,7 @@ FORMAT: Final = 2
 CHECKPOINT: Final = "checkpoint"
 ROOT_BYTES_MAX: Final = 8 * MIB
 KEY_FILE_BYTES_MAX: Final = KIB
-_PADDING_BYTES: Final = 16 * KIB
+PADDING_BYTES: Final = 16 * KIB
 _LAST_MS: Final = 253_402_214_400_000
 """The last day of the year 9999, which is the last that can be shown."""
 _HASH: Final = re.compile("[0-9a-f]{64}")
@@ -163,7 +163,7 @@ def encode_key_file(root: Root, keys: Keys, random: Random) -> bytes:
     return encode_root(Root(root.id, 0, root.owner, root.retention), keys, random, padding=1)
 
 
-def encode_root(root: Root, keys: Keys, random: Random, padding: int = _PADDING_BYTES) -> bytes:
+def encode_root(root: Root, keys: Keys, random: Random, padding: int = PADDING_BYTES) -> bytes:
     """Raises BackupFailed rather than return a file that could not be read again."""
     body, encryption = json.dumps(asdict(root)).encode(), "none"
     assert decode_body(body) is not None, "the root is not valid"

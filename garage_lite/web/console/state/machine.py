@@ -96,6 +96,8 @@ class FoundBackup:
     """The number of nodes of the cluster that was backed up, or 0 for a single node."""
     left_out: str = ""
     """The names of the buckets whose files it lacks by the owner's choice."""
+    is_newer_locked: bool = False
+    """Whether it `is_earlier` because the passphrase does not open a newer state."""
 
     @property
     def is_offsite(self) -> bool:
@@ -123,6 +125,8 @@ class OpenedBackup:
     access: BackupAccess
     generations: list[FoundBackup]
     """Newest first. While the passphrase is needed, one entry describes the place."""
+    is_listed: bool = False
+    """Whether the owner came through the list of the states at a friend's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +173,7 @@ class Restorer(Protocol):
 
     async def states(self, recovery_code: str) -> list[tuple[int, bool]]:
         """Return when a friend's box received each state of a backup (us), and whether that was a
-        deletion, newest first. Raises GarageLiteError."""
+        deletion, newest first. States known to be unusable are left out. Raises GarageLiteError."""
         ...
 
     def start(self, plan: RestorePlan) -> None:

@@ -67,11 +67,14 @@ def _languages(ctx: RequestContext, back: str) -> str:
     )
 
 
-def text_with_time(ctx: RequestContext, key: str, unix_ms: int, **values: object) -> str:
+def text_with_time(
+    ctx: RequestContext, key: str, unix_ms: int, *, with_seconds: bool = False, **values: object
+) -> str:
     """Return the markup of a text whose `{when}` the browser shows in its own time zone."""
-    when = time_text(ctx.language, unix_ms)
+    when = time_text(ctx.language, unix_ms, with_seconds=with_seconds)
+    seconds = " data-seconds" * with_seconds
     text = escape(ctx.t(key, when=when, **values))
-    return text.replace(when, f'<time data-ms="{unix_ms}">{when}</time>', 1)
+    return text.replace(when, f'<time data-ms="{unix_ms}"{seconds}>{when}</time>', 1)
 
 
 def see_other(path: str) -> web.Response:

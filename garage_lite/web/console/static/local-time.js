@@ -10,4 +10,6 @@ for (const input of document.querySelectorAll("[data-local-label]")) {
 }
 
 await loadTexts(document.documentElement.lang);
-for (const time of document.querySelectorAll("time[data-ms]")) time.textContent = dateTime(Number(time.dataset.ms));
+for (const time of document.querySelectorAll("time[data-ms]")) {
+  time.textContent = dateTime(Number(time.dataset.ms), "seconds" in time.dataset ? "medium" : "short");
+}

@@ -146,8 +146,8 @@ export function bytes(value) {
 export const rate = (perSecond) => `${bytes(perSecond)}/s`;
 
 /** Format a date and time in the user's time zone. */
-export const dateTime = (when) =>
-  formatOf(Intl.DateTimeFormat, { dateStyle: "medium", timeStyle: "short" }).format(new Date(when));
+export const dateTime = (when, timeStyle = "short") =>
+  formatOf(Intl.DateTimeFormat, { dateStyle: "medium", timeStyle }).format(new Date(when));
 
 export const date = (when) =>
   new Intl.DateTimeFormat(locale(), { dateStyle: "medium" }).format(new Date(when));

@@ -15,7 +15,7 @@ from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
+from garage_lite.web.console.state.machine import BackupAccess, FoundBackup, OpenedBackup
 from garage_lite.web.console.state.page import (
     button,
     checkbox,
@@ -28,8 +28,10 @@ from garage_lite.web.console.state.page import (
 )
 from garage_lite.web.console.wizard.backup_opening import (
     CHOICE_PAGE,
+    STATES_PAGE,
     VERBATIM,
     chosen_backup,
+    problem_text,
     proceed,
     summary,
 )
@@ -44,7 +46,7 @@ OTHER, SERVER, FRIEND = "other", "server", "friend"
 async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     choice, folder = fields.get("backup", OTHER), unquote(fields.get("folder", ""))
-    access = BackupAccess()
+    access, is_listed = BackupAccess(), False
     try:
         if choice == SERVER:
             address = plain(unquote(fields.get("address", "")))
@@ -59,9 +61,9 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             if before_us is None or before_us > ctx.console.clock.now_us():
                 return await _page(ctx, ctx.t("friends.before_wrong"), fields)
             if re.fullmatch("[0-9]{1,18}", fields.get("state", "")):  # It is on the host's clock.
-                before_us = int(fields["state"])
+                before_us, is_listed = int(fields["state"]), True
             elif "earlier" in fields and not before_us:
-                return await _list_states(ctx, fields)
+                return await _list_states(ctx, fields.get("code", ""))
             access = BackupAccess(recovery_code=fields.get("code", ""), before_us=before_us)
             found = [FoundBackup(FRIEND_PREFIX)]
         elif choice == OTHER:
@@ -83,20 +85,33 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             found = await ctx.machine.restorer.generations(found[0], access)
     except Refused as refused:
         return await _page(ctx, disk_error_text(ctx, refused), fields)
-    if found[0].problem:
-        return await _page(ctx, ctx.message(found[0].problem), fields)
-    return await proceed(ctx, found, access)
+    if not found[0].problem:
+        return await proceed(ctx, found, access, is_listed)
+    wrong = problem_text(ctx, found[0].problem)
+    if is_listed:
+        return await _list_states(ctx, fields.get("code", ""), wrong)
+    return await _page(ctx, wrong, fields)
 
 
-async def _list_states(ctx: RequestContext, fields: Mapping[str, str]) -> web.Response:
-    code = fields.get("code", "")
+@step("storage")
+async def show_states(ctx: RequestContext) -> web.StreamResponse:
+    opened = ctx.console.opened_backup
+    if opened is None or opened.access.recovery_code is None:
+        return see_other(PATH)
+    return await _list_states(ctx, opened.access.recovery_code)
+
+
+async def _list_states(ctx: RequestContext, code: str, wrong: str = "") -> web.Response:
+    fields = {"backup": FRIEND, "code": code, "earlier": "on"}
     try:
         states = await ctx.machine.restorer.states(code)
     except GarageLiteError as error:
-        return await _page(ctx, ctx.message(error.message), fields)
+        return await _page(ctx, problem_text(ctx, error.message), fields)
     if all(is_deleted for _, is_deleted in states):
         return await _page(ctx, ctx.t("friends.versions_none"), fields)
-    return states_page(ctx, code, states)
+    place = FoundBackup(FRIEND_PREFIX, is_encrypted=True, needs_passphrase=True)
+    ctx.console.opened_backup = OpenedBackup(BackupAccess(recovery_code=code), [place], True)
+    return states_page(ctx, code, states, wrong)
 
 
 def _time_us(text: str) -> int | None:
@@ -125,7 +140,11 @@ def _value(backup: FoundBackup) -> str:
 async def show(ctx: RequestContext) -> web.StreamResponse:
     """After a restart during a restore, the wizard needs the backup's secrets again."""
     backup, drafts = chosen_backup(ctx.progress), ctx.progress.drafts
-    if backup is None or ctx.console.opened_backup is not None or not drafts.get("started"):
+    if (opened := ctx.console.opened_backup) and (code := opened.access.recovery_code):
+        # A time that was typed is not repeated, because it is in the browser's time zone.
+        earlier = {"earlier": "on"} if opened.access.before_us or opened.is_listed else {}
+        return await _page(ctx, fields={"backup": FRIEND, "code": code, **earlier})
+    if backup is None or opened is not None or not drafts.get("started"):
         return await _page(ctx)
     fields = {"backup": SERVER, "address": backup.path} if backup.is_offsite else {}
     if backup.path.startswith(FRIEND_PREFIX):
@@ -210,6 +229,7 @@ async def _page(
 
 ROUTES: Final = (
     Route("GET", PATH, show),
+    Route("GET", STATES_PAGE, show_states),
     Route("POST", PATH, choose, form=True),
     Route("POST", f"{PATH}/cancel", cancel, form=True),
 )

@@ -6,12 +6,14 @@ Each page is left out if there is nothing to ask.
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import asdict, replace
 from html import escape
 from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup, OpenedBackup
@@ -31,6 +33,7 @@ from garage_lite.web.i18n import size_text
 CHOICE_PAGE: Final = "/setup/backup"
 PASSPHRASE_PAGE: Final = f"{CHOICE_PAGE}/passphrase"
 GENERATION_PAGE: Final = f"{CHOICE_PAGE}/generation"
+STATES_PAGE: Final = f"{CHOICE_PAGE}/states"
 VERBATIM: Final = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
 
 
@@ -47,6 +50,17 @@ def access_to(ctx: RequestContext, backup: FoundBackup) -> BackupAccess | None:
     return None if backup.is_encrypted or backup.is_offsite else BackupAccess()
 
 
+def problem_text(ctx: RequestContext, message: str) -> str:
+    return name_friend(ctx, ctx.message(message))
+
+
+def name_friend(ctx: RequestContext, text: str) -> str:
+    """Put words in place of the network address by which a recovery code knows the friend."""
+    address, words = rf"{FRIEND_PREFIX}[\w.:%\[\]-]*[\w\]]", ctx.t("friends.place")
+    text = re.sub(rf"(^|(?<=\. )){address}", words[0].upper() + words[1:], text)
+    return re.sub(address, words, text)
+
+
 def _contents(ctx: RequestContext, backup: FoundBackup) -> str:
     size = size_text(ctx.language, backup.size)
     text = text_with_time(ctx, "restore.contents", backup.made_ms, n=backup.objects, size=size)
@@ -61,6 +75,8 @@ def summary(ctx: RequestContext, backup: FoundBackup) -> str:
     lines = [f"<strong>{escape(backup.disk_name or backup.disk or backup.path)}</strong>"]
     place = " · ".join(filter(None, (backup.disk_name, backup.path)))
     place = f'<span class="soft mono">{escape(place)}</span>'
+    if backup.path.startswith(FRIEND_PREFIX):
+        place = f'<span class="soft">{escape(t("friends.source"))}</span>'
     if backup.is_locked and backup.volume:
         lines.append(f"<span>{escape(t('restore.locked'))}</span>")
     elif backup.problem:
@@ -75,19 +91,21 @@ def summary(ctx: RequestContext, backup: FoundBackup) -> str:
             f"<span>{_contents(ctx, backup)}</span>",
             place,
         ]
-        if backup.is_earlier:
+        if backup.is_newer_locked:
+            lines.append(f"<span>{escape(t('friends.older_passphrase'))}</span>")
+        elif backup.is_earlier:
             lines.append(f"<span>{escape(t('friends.earlier'))}</span>")
     return f'<span class="stack tight">{"".join(lines)}</span>'
 
 
 async def proceed(
-    ctx: RequestContext, generations: list[FoundBackup], access: BackupAccess
+    ctx: RequestContext, generations: list[FoundBackup], access: BackupAccess, is_listed: bool
 ) -> web.StreamResponse:
     """Go to the next page, given a result of `Restorer.generations` that has no problem."""
-    ctx.console.opened_backup = OpenedBackup(access, generations)
+    ctx.console.opened_backup = OpenedBackup(access, generations, is_listed)
     if generations[0].needs_passphrase:
         return see_other(PASSPHRASE_PAGE)
-    if len(generations) > 1:
+    if len(generations) > 1 or generations[0].is_newer_locked:
         return see_other(GENERATION_PAGE)
     return await _accept(ctx, generations[0])
 
@@ -99,8 +117,14 @@ async def _accept(ctx: RequestContext, generation: FoundBackup) -> web.StreamRes
     return see_other(RESTORE_PAGE)
 
 
+def choice_page(ctx: RequestContext) -> str:
+    """Return the page on which the owner chose the backup."""
+    opened = ctx.console.opened_backup
+    return STATES_PAGE if opened is not None and opened.is_listed else CHOICE_PAGE
+
+
 def _back(ctx: RequestContext) -> str:
-    return f'<p><a href="{CHOICE_PAGE}">{escape(ctx.t("setup.back"))}</a></p>'
+    return f'<p><a href="{choice_page(ctx)}">{escape(ctx.t("setup.back"))}</a></p>'
 
 
 @step("storage")
@@ -118,11 +142,11 @@ async def ask_passphrase(ctx: RequestContext) -> web.StreamResponse:
             failure = disk_error_text(ctx, refused)
         else:
             if found[0].problem:
-                failure = ctx.message(found[0].problem)
+                failure = problem_text(ctx, found[0].problem)
             elif found[0].needs_passphrase:
                 wrong = t("restore.wrong_passphrase")
             else:
-                return await proceed(ctx, found, access)
+                return await proceed(ctx, found, access, opened.is_listed)
     attributes = f'{VERBATIM} required value="{escape(typed)}"'
     hint = t("restore.passphrase_hint")
     body = (
@@ -167,8 +191,12 @@ async def ask_generation(ctx: RequestContext) -> web.StreamResponse:
     if older:
         label = escape(t("restore.older", n=len(tiles) - best - 1))
         older = f'<details><summary>{label}</summary><div class="stack">{older}</div></details>'
+    warning = ""
+    if generations[0].is_newer_locked:
+        link = f'<a href="{PASSPHRASE_PAGE}">{escape(t("friends.other_passphrase"))}</a>'
+        warning = f"{notice(t('friends.newer_locked'), 'warn')}<p>{link}</p>"
     body = (
-        f"<p>{escape(t('restore.generation_hint'))}</p>"
+        f"{warning}<p>{escape(t('restore.generation_hint'))}</p>"
         f'<form class="card stack wide" method="post" action="{GENERATION_PAGE}">'
         f'<fieldset class="stack"><legend class="hidden-text">{escape(t("restore.which"))}</legend>'
         f"{''.join(tiles[: best + 1])}{older}</fieldset>"

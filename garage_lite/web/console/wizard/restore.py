@@ -33,7 +33,9 @@ from garage_lite.web.console.wizard.backup_opening import (
     CHOICE_PAGE,
     GENERATION_PAGE,
     access_to,
+    choice_page,
     chosen_backup,
+    name_friend,
     summary,
 )
 from garage_lite.web.console.wizard.steps import step
@@ -62,7 +64,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
     wrong = ""
     if failure is not None:
         why = ctx.t("restore.disk_gone") if failure.is_disk_gone else failure.message
-        wrong = ctx.t("restore.failed", why=why)
+        wrong = name_friend(ctx, ctx.t("restore.failed", why=why))
     elif ctx.progress.drafts.get("started"):
         wrong = ctx.t("restore.interrupted")
     elif ctx.progress.drafts.get("stopped"):
@@ -150,7 +152,7 @@ async def _form(
         options += checkbox("partial", t("restore.partial"))
     options += checkbox("trial", t("restore.trial"), checked=bool(ctx.progress.drafts.get("trial")))
     opened = ctx.console.opened_backup
-    back = GENERATION_PAGE if opened and len(opened.generations) > 1 else CHOICE_PAGE
+    back = GENERATION_PAGE if opened and len(opened.generations) > 1 else choice_page(ctx)
     body = (
         f"{notice(wrong, 'bad') if wrong else ''}"
         f'<section class="card">{summary(ctx, backup)}</section>'
