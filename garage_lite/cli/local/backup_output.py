@@ -32,8 +32,8 @@ _PHASES: Final = {
 def progress_text(progress: Progress) -> str:
     text = _PHASES.get(progress.phase, progress.phase)
     if progress.percent is None:
-        is_read = progress.phase in ("verify", "restore") and progress.size
-        return f"{text} ({amount_text(progress)})" if is_read else text
+        has_bytes = progress.phase in ("metadata", "verify", "restore") and progress.size
+        return f"{text} ({amount_text(progress)})" if has_bytes else text
     counts = f"{progress.done} of {progress.total}, " if progress.total else ""
     return f"{text}: {progress.percent}% ({counts}{amount_text(progress) or format_size(0)})"
 

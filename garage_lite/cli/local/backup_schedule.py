@@ -43,6 +43,16 @@ from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.units import format_size, parse_duration_ms
 
 Json = dict[str, Any]
+_WAITING: Final = {
+    "run": "a backup",
+    "verification": "a verification",
+    "check": "the daily check",
+    "restore": "because a file restore goes first",
+    "healing": "because lost blocks are being fetched from the backup",
+    "command": "because a command is using the destination",
+    "others": "because the node is busy with other destinations",
+    "lock": "because the backup was in use; it is tried again later",
+}
 _REQUESTED: Final = {"StartBackup": "isRunRequested", "VerifyBackup": "isVerificationRequested"}
 _INTERVALS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d"}
 
@@ -315,11 +325,13 @@ def _state_rows(state: Json, planned: Json | None, address: str | None) -> list[
     if paused := state.get("pausedAt"):
         rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
     if restore := state.get("restoreProgress"):
-        rows.append(("File restore:", progress_text(_progress_of(restore))))
-    if progress or state.get("isRunning"):
+        phase = "Paused" if state.get("isRestorePaused") else restore["phase"]
+        rows.append(("File restore:", progress_text(_progress_of(restore)._replace(phase=phase))))
+    if waiting := state.get("waiting"):
+        job, reason = (_WAITING.get(each, each) for each in (waiting["job"], waiting["reason"]))
+        rows.append(("Waiting:", f"{job}, {reason}"))
+    elif (progress or state.get("isRunning")) and state.get("state") != "waiting":
         rows.append(("Running:", progress_text(_progress_of(progress)) if progress else "yes"))
-    elif state.get("state") == "waiting":
-        rows.append(("Waiting:", "for another job"))
     if error is not None:
         rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
     if state["isOverdue"]:

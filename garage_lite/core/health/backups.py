@@ -178,6 +178,8 @@ class Progress(NamedTuple):
     """What `size` is expected to be at the end of this phase, or 0 if that is unknown."""
     seconds_left: int | None = None
     """The estimate for this phase, if there is one. `time_left.py` adds it to a job's reports."""
+    pending_size: int = 0
+    """The part of `size` that is on its way, and that an interruption would lose."""
 
     @property
     def percent(self) -> int | None:

@@ -41,6 +41,7 @@ from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
 from garage_lite.services.backup.repository.tables import Chunk, Row, Tables, write_table
+from garage_lite.services.backup.repository.traffic import observing
 from garage_lite.services.backup.source import (
     AFTER_ALL_BLOCKS,
     BATCH_BLOCKS,
@@ -86,6 +87,10 @@ _PACKS_PER_INDEX: Final = 4, 256
 _SKIPPED_TABLES: Final = frozenset(BUCKET_TABLES) - {Table.BUCKET_STATE}
 """The tables in which a bucket that is left out has no rows."""
 _ABSENT: Final = "NOT EXISTS (SELECT 1 FROM blobs WHERE blob = block)"
+_BLOCK_TOTALS: Final = (
+    "SELECT count(*), count(length), total(length) FROM (SELECT"
+    f" (SELECT length FROM blobs WHERE blob = block) AS length FROM ({USED_BLOCKS}))"
+)
 
 
 async def _for_each(work: Callable[[T], Awaitable[None]], items: Iterable[T], count: int) -> None:
@@ -121,6 +126,8 @@ class Copy:
         self._left_out: set[BucketId] = set()
         self._rows = self._done = self._total = 0
         self._read_bytes = self._stored_bytes = self._written_before = 0
+        self._earlier_bytes = 0
+        self._has_begun_blocks = False
         self._packs_per_index, self._indexed_bytes = _PACKS_PER_INDEX[0], 0
         self.copied_blocks = 0
         self.wanted_blocks = self.wanted_bytes = 0
@@ -128,6 +135,10 @@ class Copy:
 
     async def stage(self) -> None:
         """Stage the rows of the generation, and find the blocks that the backup lacks."""
+        with observing(self._note_traffic):
+            await self._stage_all()
+
+    async def _stage_all(self) -> None:
         await self._stage_catalog()
         self._left_out = set(self._staging.left_out)
         for table in _READING_ORDER:
@@ -143,8 +154,18 @@ class Copy:
             await self._read_new_objects()
         await self._order_absent_blocks()
 
+    async def count_earlier_blocks(self) -> None:
+        """Have the progress include the blocks that earlier attempts have sent."""
+        if await self._scratch.query("SELECT 1 FROM blobs LIMIT 1"):
+            ((_, count, size),) = await self._scratch.query(_BLOCK_TOTALS)
+            self._done, self._total, self._earlier_bytes = count, self._total + count, int(size)
+
     async def copy_blocks(self) -> None:
         """Make the blobs that the rows refer to durable. A cluster's rows may change meanwhile."""
+        with observing(self._note_traffic):
+            await self._copy_all_blocks()
+
+    async def _copy_all_blocks(self) -> None:
         await self._copy_blocks()
         if not self._is_cluster:
             return
@@ -162,6 +183,10 @@ class Copy:
             await self._steps(self._staging.remove_bucket(bucket))
 
     async def write_tables(self, previous: Tables) -> Tables:
+        with observing(self._note_traffic):
+            return await self._write_tables(previous)
+
+    async def _write_tables(self, previous: Tables) -> Tables:
         tables: dict[int, list[Chunk]] = {}
         await self.write_values()
         for table in TABLES:
@@ -213,8 +238,8 @@ class Copy:
     async def _page(self, start: bytes, end: bytes) -> tuple[list[StoredRow], bytes | None]:
         rows, resume = await self._source.rows(start, end)
         self._rows += len(rows)
-        if not self._total:
-            self._report(Progress("metadata", self._rows, 0, self._writer.written_bytes))
+        if not self._has_begun_blocks:
+            self._report_progress()
         left_out = self._staging.left_out
         if start[0] in _SKIPPED_TABLES and left_out:
             rows = [row for row in rows if bucket_of(row[0]) not in left_out]
@@ -340,7 +365,7 @@ class Copy:
         """Copy the blocks that the backup lacks. Record the objects that are left without one."""
         await self.write_values()
         self._written_before = self._writer.written_bytes - self._stored_bytes
-        is_whole = True
+        is_whole = self._has_begun_blocks = True
         reads: deque[tuple[list[BlockHash], int, asyncio.Task[list[StoredBlock | None]]]] = deque()
 
         async def store_oldest() -> None:
@@ -387,13 +412,25 @@ class Copy:
             self._packs_per_index = min(2 * self._packs_per_index, _PACKS_PER_INDEX[1])
 
     def _advance(self, blocks: int) -> None:
-        """The remaining blocks are expected to compress as well as those so far."""
         self._done += blocks
         self.wanted_blocks -= blocks
+        self._report_progress()
+
+    def _note_traffic(self, size: int) -> None:
+        if size:
+            self._report_progress()
+
+    def _report_progress(self) -> None:
+        """The remaining blocks are expected to compress as well as those so far."""
+        writer, pending = self._writer, self._writer.sending_bytes
+        size = writer.written_bytes + pending
+        if not self._has_begun_blocks:
+            return self._report(Progress("metadata", self._rows, 0, size, pending_size=pending))
         share = self._stored_bytes / self._read_bytes if self._read_bytes else 1
-        size = self._writer.written_bytes
         total = self._written_before + self._stored_bytes + int(share * self.wanted_bytes)
-        self._report(Progress("blocks", self._done, self._total, size, max(size, total)))
+        sizes = size + self._earlier_bytes, max(size, total) + self._earlier_bytes
+        done = max(0, self._done - writer.unsent_blobs)
+        self._report(Progress("blocks", done, self._total, *sizes, pending_size=pending))
 
     async def _order_absent_blocks(self) -> None:
         """Fill the table `wanted`."""
@@ -438,10 +475,7 @@ class Copy:
     async def totals(self) -> tuple[Totals, int]:
         """Return the generation's totals, and the number of its blocks that the backup lacks."""
         staging = self._staging
-        ((blocks, stored, size),) = await self._scratch.query(
-            "SELECT count(*), count(length), total(length) FROM (SELECT"
-            f" (SELECT length FROM blobs WHERE blob = block) AS length FROM ({USED_BLOCKS}))"
-        )
+        ((blocks, stored, size),) = await self._scratch.query(_BLOCK_TOTALS)
         metadata_bytes = await self._scratch.run(staging.kept_bytes)
         staged = staging.objects, staging.object_bytes, metadata_bytes, blocks, int(size)
         kept = Totals() if self._changes is None else await self._changes.kept_totals()

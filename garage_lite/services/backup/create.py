@@ -210,6 +210,8 @@ class _Run:
         await require_space(source, repository, copy.wanted_bytes)
         tables = None
         is_first = all(each.is_checkpoint for each in repository.root.generations)
+        if is_first:
+            await copy.count_earlier_blocks()
         if is_first and wanted_bytes >= _CHECKPOINT_PACKS * TARGET_BYTES[Kind.DATA]:
             tables = await copy.write_tables(await _previous_tables(repository))
             await self._commit(await self._checkpoint(copy, staging, tables))

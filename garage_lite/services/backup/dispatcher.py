@@ -18,7 +18,7 @@ from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.errors import BackupInUse
-from garage_lite.services.backup.priorities import Claim, Kind, plan
+from garage_lite.services.backup.priorities import Claim, Kind, Obstacle, plan
 from garage_lite.services.backup.repository.backend import BackupFailed
 
 if TYPE_CHECKING:
@@ -76,6 +76,10 @@ class Dispatcher:
     def is_in_use(self, address: str) -> bool:
         """Return whether a job or a command of this node is working at the destination."""
         return any(each.address == address for each in self._active())
+
+    def obstacle(self, address: str) -> tuple[Kind, Obstacle] | None:
+        """Return the scheduled job of the destination that waits, and why."""
+        return self.runner(address).obstacle(self._active())
 
     def _active(self) -> list[Claim]:
         runners = (*self._runners.values(), *self._removed)
@@ -152,6 +156,7 @@ class Dispatcher:
     @contextlib.asynccontextmanager
     async def restoring(self, address: str) -> AsyncIterator[Report]:
         """Be active as a restore, and provide the function that takes its progress."""
+        from garage_lite.services.backup.repository.traffic import observing
         from garage_lite.services.backup.time_left import Meter
 
         async with self.claiming(Kind.RESTORE, address) as claim:
@@ -162,8 +167,12 @@ class Dispatcher:
                     claim.progressed_s = self._now_s()
                 meter.update(progress, self._now_s())
 
+            def note_traffic(_: int) -> None:
+                claim.progressed_s = self._now_s()
+
             try:
-                yield report
+                with observing(note_traffic):
+                    yield report
             finally:
                 del self._restores[claim]
 

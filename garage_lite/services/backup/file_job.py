@@ -25,6 +25,7 @@ from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.file_restore import FileRequest, FileRestoreJob, Position
 from garage_lite.services.backup.location import NoBackup, Waiting
 from garage_lite.services.backup.opening import Repository, open_repository
+from garage_lite.services.backup.read_progress import counting_reads
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.backup.time_left import Meter
@@ -64,6 +65,11 @@ class NodeFileRestore(FileRestoreJob):
     def seconds_left(self) -> int | None:
         return None if self.is_paused else self._meter.at(self._now_s()).seconds_left
 
+    @property
+    def shown_bytes(self) -> int:
+        """With those that are on their way."""
+        return max(self.amounts.size, self._meter.last.size)
+
     def _now_s(self) -> float:
         return self._services.clock.monotonic_us() / 1e6
 
@@ -86,13 +92,13 @@ class NodeFileRestore(FileRestoreJob):
             # A folder is closed while its disk is away, so that the disk can be mounted again.
             waiting = Waiting(self._note_waiting, from_start=self._has_begun)
             location = location if location.is_folder else replace(location, waiting=waiting)
-            self.on_progress = on_progress
             try:
-                async with open_repository(backups.host, location, trust_cache=True) as repository:
-                    self._note_waiting("")
-                    yield repository
+                with counting_reads(on_progress) as self.on_progress:
+                    async with open_repository(backups.host, location, trust_cache=True) as found:
+                        self._note_waiting("")
+                        yield found
             finally:
-                self.on_progress = lambda _: None
+                self.on_progress, self._meter = lambda _: None, Meter(Progress("connect"))
 
     @property
     def _has_begun(self) -> bool:

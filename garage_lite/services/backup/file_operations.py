@@ -14,7 +14,7 @@ from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.workers.bucket_jobs import POSITION, BucketReport
 from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.destinations import import_in_thread
-from garage_lite.services.backup.operations import BACKUPS
+from garage_lite.services.backup.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.bucket_restore import cancel_job, job_json
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_KIND: Final = "backup restore"
-"""That of `FileRestoreJob`."""
 POLL_SECONDS: Final = 3.0
 """How long a request with `poll` waits for its listing."""
 
@@ -42,7 +40,7 @@ async def continue_restores(context: AdminContext) -> None:
     if not backups.record.destinations:
         return
     jobs = await context.bucket_jobs.get()
-    for report in [each for each in jobs.of(None, _KIND) if each.can_continue]:
+    for report in [each for each in jobs.of(None, RESTORE_KIND) if each.can_continue]:
         await import_in_thread("file_job")
         from garage_lite.services.backup.file_job import NodeFileRestore
 
@@ -165,14 +163,14 @@ async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
     bucket = fields.optional_text("bucketId")
     fields.end()
     wanted = None if bucket is None else existing_bucket(context, bucket).id
-    reports = (await context.bucket_jobs.get()).of(wanted, _KIND)
+    reports = (await context.bucket_jobs.get()).of(wanted, RESTORE_KIND)
     return [await _restore_json(context, each) for each in reports]
 
 
 @changes("CancelBackupRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
-    return await _restore_json(context, await cancel_job(context, fields, _KIND, missing))
+    return await _restore_json(context, await cancel_job(context, fields, RESTORE_KIND, missing))
 
 
 async def _restore_json(context: AdminContext, report: BucketReport) -> dict[str, Any]:
@@ -185,7 +183,7 @@ async def _restore_json(context: AdminContext, report: BucketReport) -> dict[str
     return shown | {
         "destination": address,
         "unchanged": report.unchanged,
-        "bytes": job.amounts.size if job else position.get("done_bytes", 0),
+        "bytes": job.shown_bytes if job else position.get("done_bytes", 0),
         "totalBytes": position.get("total_bytes", 0),
         "secondsLeft": job and job.seconds_left,
         "isPaused": job is not None and job.is_paused,

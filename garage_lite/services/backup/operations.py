@@ -3,7 +3,7 @@ passphrase or a secret key."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
@@ -24,7 +24,12 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
+if TYPE_CHECKING:
+    from garage_lite.services.backup.file_job import NodeFileRestore
+
 BACKUPS: Final[ServiceKey[BackupService]] = ServiceKey()
+RESTORE_KIND: Final = "backup restore"
+"""That of `FileRestoreJob`."""
 
 
 @reads("GetBackupStatus", refresh=False)
@@ -174,7 +179,9 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "isTrialRestore": context.facts.is_trial_restore,
         "unavailableReason": backups.refusal,
         "destinations": [
-            _destination(backups, each, now_ms) | space_json(context, each, now_ms)
+            _destination(backups, each, now_ms)
+            | space_json(context, each, now_ms)
+            | _restore(context, each.address)
             for each in destinations
         ],
         "inNoBackup": named_buckets(context, backups.record.in_no_backup()),
@@ -184,6 +191,7 @@ def _status(context: AdminContext) -> dict[str, Any]:
 def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) -> dict[str, Any]:
     address, good_ms = schedule.address, schedule.good_ms
     secrets, runner = backups.secrets.of(address), backups.dispatcher.runner(address)
+    waiting = backups.dispatcher.obstacle(address)
     offsite_kind = "friend" if address.startswith(FRIEND_PREFIX) else "s3"
     return {
         "destination": address,
@@ -206,11 +214,25 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         "isOverdue": backups.record.is_overdue(schedule, now_ms),
         "state": runner.state,
         "progress": _progress(runner.progress),
-        "restoreProgress": _progress(backups.dispatcher.restore_progress(address)),
+        "waiting": waiting and {"job": waiting[0].name.lower(), "reason": waiting[1].value},
         "pausedAt": format_optional_date(schedule.paused_ms),
         "isRunRequested": runner.is_requested(Kind.RUN),
         "isVerificationRequested": runner.is_requested(Kind.VERIFICATION),
     }
+
+
+def _restore(context: AdminContext, address: str) -> dict[str, Any]:
+    """Describe the active file restore, or else the oldest one that is paused or waits."""
+    progress = context.services.require(BACKUPS).dispatcher.restore_progress(address)
+    is_paused = False
+    if progress is None and (jobs := context.bucket_jobs.loaded) is not None:
+        for report in jobs.of(None, RESTORE_KIND):
+            job = cast("NodeFileRestore | None", jobs.running(report))
+            if job is not None and job.request.destination == address:
+                progress, is_paused = job.amounts, job.is_paused
+                if job.waiting_for:
+                    progress = progress._replace(phase="connect")
+    return {"restoreProgress": _progress(progress), "isRestorePaused": is_paused}
 
 
 def _good(made_ms: int, objects: int, size: int, now_ms: int) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.limits import BACKUP_JOBS_MAX
@@ -42,6 +42,16 @@ class Kind(IntEnum):
     def is_scheduled(self) -> bool:
         """Whether the node starts such a job, and can stop it and start it again."""
         return self >= Kind.RUN
+
+
+class Obstacle(StrEnum):
+    """Why a scheduled job waits."""
+
+    RESTORE = "restore"
+    HEALING = "healing"
+    COMMAND = "command"
+    OTHER_DESTINATIONS = "others"
+    LOCK = "lock"
 
 
 @dataclass(eq=False, slots=True)
@@ -92,11 +102,11 @@ def plan(active: Sequence[Claim], waiting: Sequence[Claim], now_s: float) -> Pla
             start.append(claim)
     current = {each.address: each for each in active if each.kind.is_scheduled}
     running = [each for each in current.values() if not each.is_stopping]
-    free = max(1, BACKUP_JOBS_MAX - len(first))  # so that the schedule never stops altogether
-    kept = [each for each in running if not _must_wait(each, first, now_s)]
+    free = _places(first)
+    kept = [each for each in running if not _preceding(each, first, now_s)]
     kept = sorted(kept, key=lambda each: (each.is_stalled(now_s), each.kind, each.since_s))[:free]
     free -= len(kept)
-    ready = [e for e in waiting if e.kind.is_scheduled and not _must_wait(e, first, now_s)]
+    ready = [e for e in waiting if e.kind.is_scheduled and not _preceding(e, first, now_s)]
     for claim in _next_of_each_destination(ready, now_s):
         if (other := current.get(claim.address)) is not None:
             if other in kept and _interrupts(claim, other, now_s):
@@ -110,6 +120,19 @@ def plan(active: Sequence[Claim], waiting: Sequence[Claim], now_s: float) -> Pla
     return Plan(start, [each for each in running if each not in kept])
 
 
+def obstacle_of(claim: Claim, active: Sequence[Claim], now_s: float) -> Obstacle | None:
+    """Return what keeps a scheduled job from starting at its idle destination, if anything does."""
+    first = [each for each in active if not each.kind.is_scheduled]
+    if (other := _preceding(claim, first, now_s)) is not None:
+        return Obstacle[other.kind.name]
+    return Obstacle.OTHER_DESTINATIONS if len(active) - len(first) >= _places(first) else None
+
+
+def _places(first: Sequence[Claim]) -> int:
+    """There is always one, so that the schedule never stops altogether."""
+    return max(1, BACKUP_JOBS_MAX - len(first))
+
+
 def _is_admitted(claim: Claim, active: Sequence[Claim], now_s: float) -> bool:
     same = [each for each in active if each.kind is claim.kind]
     if claim.kind is Kind.COMMAND:
@@ -119,16 +142,16 @@ def _is_admitted(claim: Claim, active: Sequence[Claim], now_s: float) -> bool:
     return len(counted) < RESTORES_MAX
 
 
-def _must_wait(claim: Claim, first: Sequence[Claim], now_s: float) -> bool:
-    """Return whether a job with priority needs the destination, or the link for its downloads."""
+def _preceding(claim: Claim, first: Sequence[Claim], now_s: float) -> Claim | None:
+    """Return a job with priority that needs the destination, or the link for its downloads."""
     downloads = claim.kind is not Kind.RUN and not claim.address.startswith("/")
     for each in first:
         is_downloading = each.kind is Kind.RESTORE and not each.address.startswith("/")
         if each.address == claim.address or (
             downloads and is_downloading and not each.is_stalled(now_s)
         ):
-            return True
-    return False
+            return each
+    return None
 
 
 def _is_late(claim: Claim, now_s: float) -> bool:

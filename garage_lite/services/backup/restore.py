@@ -59,6 +59,7 @@ from garage_lite.services.backup.host import (
 from garage_lite.services.backup.left_out import restore_notes
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
+from garage_lite.services.backup.read_progress import counting_reads
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.restore_report import REPORT_NAME
@@ -139,11 +140,12 @@ async def restore(
             raise _unusable(repository, error.message) from error
         except OSError as error:
             raise _interrupted(error, has_begun=False) from error
-        filling = Filling(host, repository, generation, plan, report, log_file_bytes, found)
         try:
             contents = _contents_id(generation, found)
             is_kept = await run(target.begin, contents)
-            await filling.run(is_kept, lambda: run(target.keep_store, contents))
+            with counting_reads(report) as show:
+                filling = Filling(host, repository, generation, plan, show, log_file_bytes, found)
+                await filling.run(is_kept, lambda: run(target.keep_store, contents))
             missing = filling.missing_blocks + filling.missing_values
             if generation.format1 is not None:  # Its list of blocks leaves out the lost ones.
                 missing += generation.lost_blocks

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -31,8 +31,9 @@ from garage_lite.services.backup.caches import with_sound_cache
 from garage_lite.services.backup.destinations import MESSAGE_CHARS_MAX, Destinations
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.priorities import Claim, Kind
+from garage_lite.services.backup.priorities import Claim, Kind, Obstacle, obstacle_of
 from garage_lite.services.backup.repository.backend import DestinationFull, DestinationUnreachable
+from garage_lite.services.backup.repository.traffic import observing
 from garage_lite.services.backup.time_left import Meter, amount_text
 
 log = logging.getLogger(__name__)
@@ -114,6 +115,18 @@ class Runner:
         """That of the active job."""
         is_active = self.state in ("running", "verifying")
         return self._attempt.meter.at(self._now_s()) if is_active else None
+
+    def obstacle(self, active: Sequence[Claim]) -> tuple[Kind, Obstacle] | None:
+        """Return the first job that waits, and why. One that is about to start does not count."""
+        if self.state != "waiting":
+            return None
+        now_s = self._now_s()
+        for kind, claim in sorted(self._claims.items()):
+            if now_s < self._locked_until_s:
+                return kind, Obstacle.LOCK
+            if (found := obstacle_of(claim, active, now_s)) is not None:
+                return kind, found
+        return None
 
     def _is_stopped(self) -> bool:
         return any(each.stops for each in self._claims.values())
@@ -203,7 +216,8 @@ class Runner:
 
     async def _work(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         try:
-            await with_sound_cache(work)
+            with observing(self._note_traffic):
+                await with_sound_cache(work)
         except GarageLiteError as error:
             self._attempt.error = type(error)
             raise
@@ -214,13 +228,19 @@ class Runner:
             self.active.is_stopping = True
             self.job.cancel()
 
+    def _note_traffic(self, _: int) -> None:
+        if self.active is not None:
+            self.active.progressed_s = self._now_s()
+
     def _report(self, progress: Progress) -> None:
         if (claim := self.active) is None:
             return
         attempt, now_s = self._attempt, self._now_s()
-        if progress != attempt.meter.last:
+        if progress != (last := attempt.meter.last):
             claim.progressed_s = now_s
-        if progress.size > attempt.meter.last.size and now_s - claim.since_s >= _LONG_SECONDS:
+        # A link that breaks in the middle of every pack must not put off the alert.
+        is_more = progress.size - progress.pending_size > last.size - last.pending_size
+        if is_more and progress.phase == last.phase and now_s - claim.since_s >= _LONG_SECONDS:
             attempt.copied_s = now_s
         attempt.meter.update(progress, now_s)
 

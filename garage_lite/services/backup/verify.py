@@ -19,9 +19,10 @@ from garage_lite.services.backup.generations import mark, shown_time
 from garage_lite.services.backup.host import Host, threads
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import Repository, open_repository
+from garage_lite.services.backup.read_progress import counting_reads
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
-from garage_lite.services.backup.repository.blobs import Blobs
+from garage_lite.services.backup.repository.blobs import NEEDED_COPIES, Blobs
 from garage_lite.services.backup.repository.index import id_of
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.repository.second_copies import has_lost_a_copy
@@ -69,9 +70,10 @@ async def verify(
     """
     is_daily = resumable is not None and resumable.share is not None
     async with open_repository(host, location) as repository:
-        root, blobs, meter = repository.root, repository.blobs, Meter(report)
-        walk = Walk(repository, meter, resumable)
-        await walk.read()
+        root, blobs = repository.root, repository.blobs
+        with counting_reads(report) as counting:
+            walk = Walk(repository, meter := Meter(counting), resumable)
+            await walk.read()
         losses = await blobs.scratch.run(blobs.index.losses)
         verdicts = await load_verdicts(blobs, losses) if is_daily else Verdicts(losses)
         unknown = [each for each in root.generations if key_of(each) not in verdicts.generations]
@@ -233,10 +235,11 @@ async def check_generation(
 
     Blocks that the node had lost do not count as damage. Raises BackupFailed.
     """
-    meter = Meter(report)
-    meter.total = generation.summary.blocks
-    meter.advance(0, 0)
-    return await _lacking(repository, generation, meter, read_packs=True)
+    with counting_reads(report) as counting:
+        meter = Meter(counting)
+        meter.total = generation.summary.blocks
+        meter.advance(0, 0)
+        return await _lacking(repository, generation, meter, read_packs=True)
 
 
 async def _lacking(
@@ -249,6 +252,9 @@ async def _lacking(
     metadata = await _metadata_blobs(blobs, generation)
     damage.is_manifest_lost = bool(damage.metadata) and not metadata
     if read_packs:
+        if generation.format1 is None:
+            ((size,),) = await blobs.scratch.query(f"SELECT total(length) FROM ({NEEDED_COPIES})")
+            meter.total_size = int(size)
         async with blobs.read_needed() as batches:
             async for batch in batches:
                 meter.advance(len(batch), sum(each.stored.size for each in batch if each.stored))

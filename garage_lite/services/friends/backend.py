@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import NodeError
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import gather_or_cancel
@@ -27,6 +27,7 @@ from garage_lite.services.backup.repository.backend import (
     ReadRefused,
 )
 from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.repository.traffic import Transfer
 from garage_lite.services.friends import protocol
 from garage_lite.services.friends.link import FriendLink, Links, NotKnown, is_refusal
 from garage_lite.services.friends.protocol import READ_BYTES_MAX, Selector, Status, Version
@@ -42,7 +43,6 @@ _BUSY_TRIES_MAX: Final = 16
 """Together they last longer than a host needs to notice that an earlier link has died."""
 _TRANSFER_SECONDS: Final = 7 * 24 * 3600.0
 """A transfer may be slow. It fails when it stalls."""
-_PIECE_BYTES: Final = 256 * KIB
 _STORAGE_CODES: Final = (
     *("StorageFailed", "DiskIoFailed", "DamagedRow"),
     *("BlockMissing", "BlockCorrupt", "ContentGone"),
@@ -85,7 +85,8 @@ class FriendBackend:
     ) -> bytes | None:
         def piece(start: int, chosen: Selector) -> Any:
             size = min(READ_BYTES_MAX - start % READ_BYTES_MAX, offset + length - start)
-            return self._retry(lambda link: _read_piece(link, name, chosen, start, size))
+            transfer = Transfer(name)
+            return self._retry(lambda link: _read_piece(link, name, chosen, start, size, transfer))
 
         second = offset - offset % READ_BYTES_MAX + READ_BYTES_MAX
         end, found = min(offset + length, protocol.FILE_BYTES_MAX), []
@@ -105,13 +106,17 @@ class FriendBackend:
         self._pacer = pacer
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
-        size = sum(map(len, buffers))
+        size, transfer = sum(map(len, buffers)), Transfer(name)
         async with self._writes:
             self._sending_bytes += size
             try:
                 if name_in(name) is not None:
                     await self._check_room(size)
-                await self._retry(lambda link: self._send(link, name, size, self._pieces(buffers)))
+                await self._retry(
+                    lambda link: self._send(
+                        link, name, size, transfer.counted(self._pieces(buffers))
+                    )
+                )
             finally:
                 self._sending_bytes -= size
 
@@ -146,11 +151,9 @@ class FriendBackend:
 
         async def stream(deadline: asyncio.Timeout) -> AsyncIterator[Buffer]:
             async for piece in pieces:
-                view = memoryview(piece)
-                for at in range(0, len(view), _PIECE_BYTES):
-                    yield view[at : at + _PIECE_BYTES]
-                    if has_turn and not deadline.expired():
-                        extend_deadline(deadline, protocol.STALL_SECONDS)
+                yield piece
+                if has_turn and not deadline.expired():
+                    extend_deadline(deadline, protocol.STALL_SECONDS)
             pass_turn()
 
         await self._turn.acquire()
@@ -264,7 +267,7 @@ class FriendBackend:
 
 
 async def _read_piece(
-    link: FriendLink, name: str, selector: Selector, start: int, size: int
+    link: FriendLink, name: str, selector: Selector, start: int, size: int, transfer: Transfer
 ) -> tuple[Version, list[Buffer]] | None:
     request = [name, selector, start, size]
     async with asyncio.timeout(protocol.STALL_SECONDS) as deadline:
@@ -277,12 +280,13 @@ async def _read_piece(
         if version.size is None:
             raise WireDamaged("a file has no size")
         chunks: list[Buffer] = []
-        left = max(min(size, version.size - start), 0)
+        left = expected = max(min(size, version.size - start), 0)
         while reply.stream and (chunk := await anext(reply.stream, None)) is not None:
             if len(chunk) > left or not chunk:
                 raise WireDamaged("a file is longer than announced")
             chunks.append(chunk)
             left -= len(chunk)
+            transfer.reach(expected - left)
             extend_deadline(deadline, protocol.STALL_SECONDS)
     if left:
         raise WireDamaged("a file is shorter than announced")

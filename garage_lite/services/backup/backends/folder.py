@@ -38,6 +38,7 @@ from garage_lite.services.backup.repository.backend import (
 )
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+from garage_lite.services.backup.repository.traffic import Transfer
 
 T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
@@ -118,7 +119,9 @@ class FolderBackend:
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         """A range that the disk can't read is empty, and so counts as damaged."""
-        return await self._call(self._read, name, offset, length)
+        if data := await self._call(self._read, name, offset, length):
+            Transfer(name).reach(len(data))
+        return data
 
     def _read(self, name: str, offset: int, length: int) -> bytes | None:
         failure = ""

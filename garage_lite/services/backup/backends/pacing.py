@@ -16,6 +16,7 @@ from garage_lite.core.ports import Buffer, Clock
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import ROOT, ROOT_COPY, Backend
 from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.repository.traffic import Transfer
 from garage_lite.services.transfer.mirror.bandwidth import Limit, Pacer, normal_bandwidth
 from garage_lite.system import minute_of_day
 
@@ -84,9 +85,10 @@ class _PausingBackend(Forwarding):
         self._pacer = pacer
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
+        transfer, size = Transfer(name), 0
         for buffer in buffers:
-            async for _ in self._pacer.pieces(buffer):
-                pass
+            async for piece in self._pacer.pieces(buffer):
+                transfer.reach(size := size + len(piece))
         await self.inner.write(name, buffers)
 
 

@@ -21,6 +21,7 @@ from garage_lite.services.backup.repository.backend import (
     ReadRefused,
 )
 from garage_lite.services.backup.repository.pack import name_in
+from garage_lite.services.backup.repository.traffic import Transfer
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
@@ -79,9 +80,10 @@ class S3Backend:
             raise _kind_of(error)(f"Can't use {self.address}: {cause}") from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
+        key, transfer = self._prefix + name, Transfer(name)
         with self._explaining_errors():
             try:
-                return await BACKOFF.run(lambda: self._read(self._prefix + name, offset, length))
+                return await BACKOFF.run(lambda: self._read(key, offset, length, transfer))
             except errors.BucketMissing:
                 raise
             except errors.Missing:
@@ -91,7 +93,7 @@ class S3Backend:
                     raise
                 return b""
 
-    async def _read(self, key: str, offset: int, length: int) -> bytes:
+    async def _read(self, key: str, offset: int, length: int, transfer: Transfer) -> bytes:
         parts, size = list[bytes](), 0
         request = self._streaming.get(self._bucket, key, start=offset, end=offset + max(length, 1))
         async with request as download:
@@ -102,6 +104,7 @@ class S3Backend:
                 size += len(chunk)
                 if size > length:
                     break
+                transfer.reach(size)
                 if loop.time() - start > STALL_SECONDS + size / _SLOWEST_BYTES_PER_SECOND:
                     host = self.client.endpoint.host
                     raise errors.Stalled(f"{host} sends less than 1 KiB a second.")
@@ -116,13 +119,13 @@ class S3Backend:
                     async for piece in self._pacer.pieces(buffer):
                         yield piece
 
-        key, size = self._prefix + name, sum(map(len, buffers))
+        key, size, transfer = self._prefix + name, sum(map(len, buffers)), Transfer(name)
         # A bucket with a default retention refuses uploads that have no digest.
         digest = await asyncio.to_thread(content_md5, *buffers)
         with self._explaining_errors():
             await BACKOFF.run(
                 lambda: self._streaming.put(
-                    self._bucket, key, body() if size else b"", size, digest
+                    self._bucket, key, transfer.counted(body()) if size else b"", size, digest
                 )
             )
 

@@ -46,6 +46,7 @@ from garage_lite.services.backup.repository.cache import GARBLED, Cache
 from garage_lite.services.backup.repository.index import SUSPECT, Index
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Random
 from garage_lite.services.backup.repository.pack import Entry, Kind, PackBuilder
+from garage_lite.services.backup.repository.traffic import observing
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -540,6 +541,23 @@ class BlobWriter:
         """The name of the pack that each pending blob of an index file describes."""
         self._open: dict[Kind, PackBuilder] = {}
         self._writing: deque[tuple[PackBuilder, asyncio.Task[None]]] = deque()
+        self._sending: dict[PackBuilder, tuple[int, int]] = {}
+        """The bytes sent and the size of each pack in `_writing` that is not durable yet."""
+
+    @property
+    def sending_bytes(self) -> int:
+        """What has been sent besides `written_bytes`."""
+        return sum(sent for sent, _ in self._sending.values())
+
+    @property
+    def unsent_blobs(self) -> int:
+        """How many of the data blobs are still to be sent, if those of a pack are of one size."""
+        packs = [*self._sending.items(), *((each, (0, 1)) for each in self._open.values())]
+        return sum(
+            len(each.blobs) - len(each.blobs) * sent // size
+            for each, (sent, size) in packs
+            if each.kind is Kind.DATA
+        )
 
     def is_pending(self, blob: bytes) -> bool:
         """Return whether a blob was added, but may not be in the index yet."""
@@ -596,16 +614,24 @@ class BlobWriter:
         BUFFERS.hold(self, self._held_bytes, is_writer=True)
 
     def _write(self, builder: PackBuilder) -> None:
+        def count(new: int) -> None:
+            sent, size = self._sending[builder]
+            self._sending[builder] = min(sent + new, size), size
+
         async def write() -> None:
             blobs, kind = self.blobs, builder.kind
             name, contents, file = await blobs.run(builder.finish, blobs.keys)
-            await blobs.backend.write(pack.path_of(kind, name), file)
             size = sum(map(len, file))
+            self._sending[builder] = 0, size
+            with observing(count):
+                await blobs.backend.write(pack.path_of(kind, name), file)
+            del self._sending[builder]
             self.written_bytes += size
             self._count_memory(-builder.target_bytes)
             lists = [self._listed.pop(blob) for blob in builder.blobs if kind is Kind.INDEX]
             await blobs.scratch.write(blobs.index.add_written, name, contents, size, lists)
 
+        self._sending[builder] = 0, 1
         self._writing.append((builder, asyncio.create_task(write())))
 
     async def _wait_for_oldest(self) -> None:
@@ -653,5 +679,6 @@ class BlobWriter:
         self._open.clear()
         await cancel_and_wait(*(task for _, task in self._writing))
         self._writing.clear()
+        self._sending.clear()
         self._held_bytes = 0
         BUFFERS.release(self)

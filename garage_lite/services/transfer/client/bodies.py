@@ -10,12 +10,16 @@ import aiohttp
 from aiohttp.abc import AbstractStreamWriter
 
 from garage_lite.core.errors import IncompleteBody
+from garage_lite.core.optional import tune_socket
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.transfer.client.errors import Stalled, Truncated, Unreachable
 
 WRITE_BYTES: Final = 128 * 1024
 """The most that is handed to the socket at once, so that a slow link is not taken for a stall."""
+_UNSENT_BYTES_MAX: Final = 2 * WRITE_BYTES
+"""The kernel would otherwise take megabytes at once, and they would count as sent."""
+_IPPROTO_TCP: Final = 6
 LARGE_RECEIVE_BYTES: Final = 512 * 1024
 """Bytes for each socket read of a large response. The node's default suits many small requests."""
 
@@ -49,6 +53,9 @@ class Upload(aiohttp.Payload):
             self.failure = self.failure or Unreachable(f"{self._host} closed the connection.")
             raise self.failure
         self._sender = asyncio.current_task()
+        transport = getattr(writer, "transport", None)
+        if transport is not None and (connection := transport.get_extra_info("socket")):
+            tune_socket(connection, _IPPROTO_TCP, {"TCP_NOTSENT_LOWAT": _UNSENT_BYTES_MAX})
         async for piece in self._pieces():
             try:
                 async with asyncio.timeout(self._stall_s):

@@ -52,7 +52,7 @@ export function Backup() {
 }
 
 function Destination({ entry, place, open, reload }) {
-  const { destination, lastGood, lastError, lastVerification, isEncrypted } = entry;
+  const { destination, lastGood, lastError, lastVerification, isEncrypted, waiting } = entry;
   const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
   const isAway = entry.rotation?.isAway;
@@ -72,8 +72,9 @@ function Destination({ entry, place, open, reload }) {
     ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
     ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
     ${entry.pausedAt && html`<${Notice} kind="warn">${t("destination.paused", { when: dateTime(entry.pausedAt) })}<//>`}
-    <${Job} progress=${entry.restoreProgress && progressOf({ progress: entry.restoreProgress })} />
-    <${Job} progress=${progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
+    <${Job} status=${entry.isRestorePaused && t("destination.restore_paused")} progress=${entry.restoreProgress && progressOf({ progress: entry.restoreProgress })} />
+    <${Job} status=${waiting && t(`destination.waiting_${waiting.reason}`, { job: t(`destination.job_${waiting.job}`) })}
+      progress=${!waiting && progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
       error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />
     ${needsForce && html`<p class="hint">${t("destination.force_how")}</p>`}
     ${lastVerification && (lastVerification.error || !needsForce) && html`<${Notice} kind=${lastVerification.error ? "bad" : "good"}>

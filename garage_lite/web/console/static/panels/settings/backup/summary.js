@@ -49,8 +49,8 @@ export const LastGood = ({ lastGood, isOverdue, generations, state }) => html`<d
     ${" "}${state === "paused" && html`<${Tag} kind="warn">${t("backup.paused")}<//>`}</p>
   ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${contentsOf(lastGood)}</p>`}</div>`;
 
-export function progressOf({ state, progress }) {
-  if (!progress && ["idle", "paused"].includes(state)) return null;
+export function progressOf({ state, progress, waiting }) {
+  if (!progress && !waiting && ["idle", "paused", "waiting"].includes(state)) return null;
   const phase = progress ? t(`backup.phase_${progress.phase}`) : t(`backup.state_${state}`);
   const { done, total, bytes: size, totalBytes, secondsLeft } = progress ?? {};
   const share = totalBytes ? Math.min(1, size / totalBytes) : total ? done / total : undefined;
