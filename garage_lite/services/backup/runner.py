@@ -240,7 +240,7 @@ class Runner:
             claim.progressed_s = now_s
         # A link that breaks in the middle of every pack must not put off the alert.
         is_more = progress.size - progress.pending_size > last.size - last.pending_size
-        if is_more and progress.phase == last.phase and now_s - claim.since_s >= _LONG_SECONDS:
+        if is_more and now_s - claim.since_s >= _LONG_SECONDS:
             attempt.copied_s = now_s
         attempt.meter.update(progress, now_s)
 

@@ -107,16 +107,16 @@ class FriendBackend:
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
         size, transfer = sum(map(len, buffers)), Transfer(name)
+
+        def pieces() -> AsyncIterator[Buffer]:
+            return transfer.counted(self._pieces(buffers))
+
         async with self._writes:
             self._sending_bytes += size
             try:
                 if name_in(name) is not None:
                     await self._check_room(size)
-                await self._retry(
-                    lambda link: self._send(
-                        link, name, size, transfer.counted(self._pieces(buffers))
-                    )
-                )
+                await self._retry(lambda link: self._send(link, name, size, pieces()))
             finally:
                 self._sending_bytes -= size
 

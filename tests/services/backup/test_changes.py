@@ -201,13 +201,14 @@ async def test_what_a_first_backup_has_sent_is_indexed_and_can_be_restored(monke
     seen = []
 
     def interrupt(progress):
-        seen.append(progress)
-        if progress.phase == "blocks" and progress.done == 30:
+        seen.extend([progress] * (progress.phase == "blocks"))
+        if seen and progress.done >= seen[0].done + 30:
             raise BackupFailed("the link is down")
 
     async with host.running() as node:
         await node.put(**objects)
         for attempt in range(2):
+            seen.clear()
             with pytest.raises(BackupFailed, match="link"):
                 await node.back_up(interrupt, cached(node))
             await node.put(
