@@ -2,14 +2,16 @@
 
 import asyncio
 import contextlib
+from types import SimpleNamespace
 
 import pytest
 
+from garage_lite.cli.local.backup_schedule import _state_rows
 from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.workers.runtime.job import JobState
-from garage_lite.services.backup import browsing, file_restore
+from garage_lite.services.backup import browsing, file_restore, operations
 from garage_lite.services.backup.export_source import backup_source
 from garage_lite.services.backup.file_job import NodeFileRestore
 from garage_lite.services.backup.location import Location
@@ -137,6 +139,26 @@ async def test_a_paused_restore_receives_nothing_until_it_is_resumed(monkeypatch
         later = await start(running, job.bucket)
         await later.job.wait()
         assert later.report.unchanged == len(PHOTOS)
+
+
+@pytest.mark.tier("medium")
+@simulated
+async def test_the_status_has_a_paused_restore_after_a_restart(monkeypatch):
+    host, link = SimHost(), Link()
+    async with interrupted_restore(host, link, monkeypatch) as (running, _):
+        await running.service.set_paused(None, True)
+    async with serving(host, link) as (running, service):
+        jobs = await jobs_of(running)
+        (report,) = jobs.of(None, NodeFileRestore.kind)
+        jobs.start(NodeFileRestore.continuing(service, jobs.services, report))
+        context = SimpleNamespace(
+            services=SimpleNamespace(require=lambda _: service),
+            bucket_jobs=SimpleNamespace(loaded=jobs),
+        )
+        state = dict.fromkeys(("lastGood", "lastError", "progress", "isOverdue"))
+        rows = dict(_state_rows(state | operations._restore(context, FRIEND), None, None))
+        assert rows["File restore:"].startswith("Paused: 33% (")
+        assert operations._restore(context, FOLDER)["restoreProgress"] is None
 
 
 @pytest.mark.tier("slow")

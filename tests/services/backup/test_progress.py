@@ -2,15 +2,12 @@
 
 import asyncio
 from itertools import accumulate, pairwise
-from types import SimpleNamespace
 
 import pytest
 
 from garage_lite.cli.local.backup_schedule import _state_rows
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import BACKUP_JOBS_MAX, MIB
-from garage_lite.services.backup import operations
-from garage_lite.services.backup.file_job import NodeFileRestore
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.priorities import Claim, Kind, Obstacle, obstacle_of
 from garage_lite.services.backup.read_progress import counting_reads
@@ -21,11 +18,13 @@ from garage_lite.services.backup.time_left import Meter
 from garage_lite.services.backup.verify import verify
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
+    DAY,
     FRIEND,
+    GENERATED,
+    Box,
     fast_key_derivation,  # noqa: F401
     serving,
 )
-from tests.services.backup.test_file_job import OPTIONS, Link, interrupted_restore, jobs_of
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 
 PACK = pack.path_of(pack.Kind.DATA, bytes(32))
@@ -109,7 +108,7 @@ def test_the_time_left_appears_soon_after_a_burst_and_stays_through_jitter():
 @pytest.mark.tier("medium")
 @simulated
 async def test_a_slow_transfer_is_not_stalled_and_puts_off_no_alert_until_it_arrives():
-    class Slow(Link):
+    class Slow(Box):
         async def write(self, name, buffers):
             transfer = Transfer(name)
             for size in range(1000 * name.startswith("packs/")):
@@ -120,7 +119,7 @@ async def test_a_slow_transfer_is_not_stalled_and_puts_off_no_alert_until_it_arr
     host = SimHost()
     async with serving(host, Slow()) as (node, service):
         await node.put(a=content(1))
-        await service.set_schedule(FRIEND, options=OPTIONS)
+        await service.set_schedule(FRIEND, DAY, False, GENERATED)
         await asyncio.sleep(200)
         runner = service.dispatcher.runner(FRIEND)
         assert not runner.active.is_stalled(host.clock.monotonic_us() / 1e6)
@@ -130,26 +129,6 @@ async def test_a_slow_transfer_is_not_stalled_and_puts_off_no_alert_until_it_arr
 def rows(**state):
     empty = {"lastGood": None, "lastError": None, "progress": None, "isOverdue": False}
     return dict(_state_rows(empty | state, None, None)[2:])
-
-
-@pytest.mark.tier("medium")
-@simulated
-async def test_the_status_has_a_paused_restore_after_a_restart(monkeypatch):
-    host, link = SimHost(), Link()
-    async with interrupted_restore(host, link, monkeypatch) as (running, _):
-        await running.service.set_paused(None, True)
-    async with serving(host, link) as (running, service):
-        jobs = await jobs_of(running)
-        (report,) = jobs.of(None, NodeFileRestore.kind)
-        jobs.start(NodeFileRestore.continuing(service, jobs.services, report))
-        context = SimpleNamespace(
-            services=SimpleNamespace(require=lambda _: service),
-            bucket_jobs=SimpleNamespace(loaded=jobs),
-        )
-        assert rows(**operations._restore(context, FRIEND))["File restore:"].startswith(
-            "Paused: 33% ("
-        )
-        assert operations._restore(context, FOLDER)["restoreProgress"] is None
 
 
 def test_only_a_job_that_something_keeps_from_starting_is_said_to_wait():
