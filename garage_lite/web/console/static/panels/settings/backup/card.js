@@ -72,7 +72,7 @@ function Destination({ entry, place, open, reload }) {
     ${place?.sharesDisk && html`<${Notice} kind="warn">${t("backup.same_disk")}<//>`}
     ${place?.plainCopy && html`<${Notice} kind="warn">${t("destination.plain_copy", { path: place.plainCopy })}<//>`}
     ${entry.pausedAt && html`<${Notice} kind="warn">${t("destination.paused", { when: dateTime(entry.pausedAt) })}<//>`}
-    <${Job} status=${entry.isRestorePaused && t("destination.restore_paused")} progress=${entry.restoreProgress && progressOf({ progress: entry.restoreProgress })} />
+    <${Job} status=${entry.isRestorePaused && t("destination.restore_paused")} progress=${entry.restoreProgress && progressOf({ progress: entry.restoreProgress, isPaused: entry.isRestorePaused })} />
     <${Job} status=${waiting && t(`destination.waiting_${waiting.reason}`, { job: t(`destination.job_${waiting.job}`) })}
       progress=${!waiting && progressOf(entry)} nextRun=${t("destination.interval", { interval: duration(entry.intervalSeconds) })}
       error=${lastError && lastError.message !== lastVerification?.error && t("backup.failed", { when: dateTime(lastError.at), why: lastError.message })} />

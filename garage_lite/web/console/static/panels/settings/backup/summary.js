@@ -49,9 +49,9 @@ export const LastGood = ({ lastGood, isOverdue, generations, state }) => html`<d
     ${" "}${state === "paused" && html`<${Tag} kind="warn">${t("backup.paused")}<//>`}</p>
   ${lastGood && html`<p class="soft small-text">${dateTime(lastGood.madeAt)} · ${contentsOf(lastGood)}</p>`}</div>`;
 
-export function progressOf({ state, progress, waiting }) {
+export function progressOf({ state, progress, waiting, isPaused }) {
   if (!progress && !waiting && ["idle", "paused", "waiting"].includes(state)) return null;
-  const phase = progress ? t(`backup.phase_${progress.phase}`) : t(`backup.state_${state}`);
+  const phase = isPaused ? t("backup.paused") : progress ? t(`backup.phase_${progress.phase}`) : t(`backup.state_${state}`);
   const { done, total, bytes: size, totalBytes, secondsLeft } = progress ?? {};
   const share = totalBytes ? Math.min(1, size / totalBytes) : total ? done / total : undefined;
   const unit = secondsLeft > 7200 ? 3600 : 60;
