@@ -45,7 +45,11 @@ async def prepare_to_continue(
     if generation.is_complete:  # Its copy of the record is from before its own run ended.
         left_out = tuple(left_out_of(generation))
         good = GoodBackup(summary.made_ms, address, summary.objects, generation.size, left_out)
-        await state.set_together(record.succeeded(good).rows())
+        # A run that was due then stays due, so that the node soon tries the destination.
+        old = record.find(address)
+        is_due = old is not None and (old.is_unfinished or old.is_due(summary.made_ms))
+        record = record.succeeded(good).changed(address, is_unfinished=is_due)
+        await state.set_together(record.rows())
 
 
 def scheduled_address(
