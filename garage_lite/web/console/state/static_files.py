@@ -40,7 +40,13 @@ _BACKUP_SETTINGS: Final = """
     allow_same_disk before_adding empty failed folder format guide hint holds_data interval kept
     last_in now off_hint place private same_disk set_up switch_off verif
 """
+_SERVER_RENDERED: Final = """
+    claim.far claim.intro claim.no_code claim.password claim.taken claim.way claim.wrong
+    login.forgot login.reset login.wait login.wrong storage.backup_source storage.broken
+    storage.has_node storage.holds storage.intro storage.no_ storage.occupied storage.permission
+"""
 DEFERRED_TEXTS: Final = (
+    *_SERVER_RENDERED.split(),
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "applications.",
     *(f"backup.{start}" for start in _BACKUP_SETTINGS.split()),
