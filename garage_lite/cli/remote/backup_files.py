@@ -88,8 +88,8 @@ async def restore_files(context: Context, api: Api) -> None:
     if values["key"] == "" or (values["key"] and values["prefix"]):
         raise CommandFailed("Give either --key or --prefix, or neither for the whole bucket.")
     request = {**_generation(context), "bucket": values["bucket"]}
-    # This fails for a wrong name, before a bucket is created.
-    found = await _listing(api, request)
+    # This fails for a wrong name, before a bucket is created. The prefix keeps the listing short.
+    found = await _listing(api, request | {"prefix": chr(sys.maxunicode)})
     name = values["into"] or values["bucket"]
     target = await _target_bucket(api, name, None if values["into"] else found["bucketId"])
     print(
