@@ -66,4 +66,15 @@ metadata, so a backup does not depend on how the block store arranges its files.
     operations     the admin operations
     remote         the RPC by which a command uses a running node as its source
     older_node     a running node of version 0.1.0 as a source
+    scheduled      what the node does at a scheduled destination
+    planning       the buckets, space and rotation of a new schedule
+    left_out       the buckets that the owner leaves out of a destination
+    rotation       disks that take turns
+    sizes          estimates the space that a backup needs
+    space          refuses a run that can't fit
+    space_operations the admin operations for these
+    read_progress  the progress of reads that are on their way
+    listing        describes the generations of a backup
+    passphrase     generates passphrases, and reads them as people type them
+    secret_file    the passphrases and credentials of the scheduled destinations
 """

@@ -9,6 +9,7 @@
     cache       what a node keeps of a backup between jobs
     index       the cached list of files and blobs
     buffers     divides the memory for packs and read-ahead among jobs
+    traffic     reports the bytes of packs that are on their way
     blobs       reads and adds blobs
     tables      stores tables of rows in blobs, as changes to the previous generation
     second_copies  keeps each metadata blob in two packs
