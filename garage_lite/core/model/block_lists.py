@@ -59,6 +59,19 @@ def decode_page(data: bytes) -> list[BlockEntry]:
     ]
 
 
+@row_decoder
+def page_hashes(data: bytes) -> list[bytes]:
+    """Return the hashes of `decode_page`, in a fraction of its time."""
+    sizes, hashes = decode(data, TAG)
+    if type(hashes) is not bytes or len(hashes) != 32 * len(sizes):
+        raise ValueError("a page needs one hash a block")
+    return (
+        [hashes]
+        if len(hashes) == 32
+        else [hashes[at : at + 32] for at in range(0, len(hashes), 32)]
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class PartEntry:
     """One part of a completed multipart object. Entries are sorted by part number."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
@@ -145,13 +145,14 @@ class Changes:
         """Divide sorted rows of one table into the touched ones and the others."""
         if not rows:
             return [], []
-        prefixes = [_prefix_of(key) for key, _ in rows]
-        statement = "SELECT prefix FROM touched WHERE prefix BETWEEN ? AND ?"
-        found = self._db.execute(statement, (prefixes[0], prefixes[-1]))
-        if not (touched := set(prefixes).intersection(map(_KEY, found))):
-            return [], list(rows)
-        pairs = list(zip(rows, prefixes, strict=True))
-        return [r for r, p in pairs if p in touched], [r for r, p in pairs if p not in touched]
+        touched, others, at = list[R](), list[R](), 0
+        statement = "SELECT prefix FROM touched WHERE prefix BETWEEN ? AND ? ORDER BY prefix"
+        for (prefix,) in self._db.execute(statement, (_prefix_of(rows[0][0]), rows[-1][0])):
+            start = bisect_left(rows, prefix, at, key=_KEY)
+            others += rows[at:start]
+            at = bisect_left(rows, after_prefix(prefix), start, key=_KEY)
+            touched += rows[start:at]
+        return touched, [*others, *rows[at:]]
 
     def _touched_chunks(self, table: int) -> list[int]:
         chunks, found = self._tables.get(table, ()), []

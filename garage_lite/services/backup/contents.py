@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from garage_lite.core.model.block_lists import decode_page
+from garage_lite.core.model.block_lists import page_hashes
 from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.services.backup.repository.tables import Row
 
@@ -60,4 +60,4 @@ def blobs_of(rows: Iterable[Row]) -> Iterator[bytes]:
         if not isinstance(value, bytes):
             yield value[0]
         elif table_of(key) == Table.PAGE:
-            yield from (block.hash for block in decode_page(value))
+            yield from page_hashes(value)
