@@ -56,6 +56,7 @@ from garage_lite.services.backup.repository.root import (
     Root,
     Summary,
     checksum_line,
+    is_valid_generation,
 )
 
 BLOCKS: Final = "blocks"
@@ -129,7 +130,8 @@ def decode_index(data: bytes) -> Root | None:
         generations = tuple(map(_generation, json.loads(body)))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError, BackupDamaged):
         return None
-    return Root("", 0, owner, ONLY_THE_LAST, generations)
+    is_valid = all(map(is_valid_generation, generations))
+    return Root("", 0, owner, ONLY_THE_LAST, generations) if is_valid else None
 
 
 def _generation(found: dict[str, Any]) -> Generation:

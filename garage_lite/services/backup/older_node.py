@@ -106,4 +106,4 @@ class OlderNodeSource(SnapshotRows):
         """This node keeps no record of roots. A rollback is noticed once it has been updated."""
 
     async def succeeded(self, backup: GoodBackup) -> None:
-        await self._call("succeeded", list(backup))
+        await self._call("succeeded", list(backup[:4]))

@@ -222,7 +222,7 @@ def decode_body(body: bytes) -> Root | None:
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
     is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid
-    return root if is_valid and all(map(_is_valid, generations)) else None
+    return root if is_valid and all(map(is_valid_generation, generations)) else None
 
 
 def _are(kind: type, values: object) -> bool:
@@ -233,7 +233,7 @@ def _are_numbers(*values: object) -> bool:
     return all(type(value) is int and abs(value) < 1 << 63 for value in values)
 
 
-def _is_valid(generation: Generation) -> bool:
+def is_valid_generation(generation: Generation) -> bool:
     summary = generation.summary
     return (
         _are_numbers(summary.made_ms, summary.buckets, summary.objects, summary.object_bytes)
