@@ -43,7 +43,14 @@ export function useUploads() {
 
 /** Start uploading `files`, a list of {key, file}, to a bucket. */
 export function upload(bucket, files) {
-  const added = files.map(({ key, file }) => ({ id: ++last, bucket, key, file, sent: 0, state: "waiting" }));
+  const added = files.map(({ key, file }) => ({
+    id: ++last,
+    bucket,
+    key,
+    file,
+    sent: 0,
+    state: "waiting",
+  }));
   items = [...items, ...added];
   next();
 }
@@ -57,7 +64,9 @@ function next() {
     const item = items.find(({ state }) => state === "waiting");
     if (!item) return;
     item.state = "sending";
-    send(item).catch((error) => markFailed(item, error)).finally(next);
+    send(item)
+      .catch((error) => markFailed(item, error))
+      .finally(next);
   }
 }
 
@@ -76,7 +85,8 @@ export function pause() {
 }
 
 export function resume() {
-  for (const item of items) if (item.state === "paused" || item.state === "failed") item.state = "waiting";
+  for (const item of items)
+    if (item.state === "paused" || item.state === "failed") item.state = "waiting";
   next();
 }
 
@@ -87,14 +97,17 @@ export function cancel() {
     const known = localStorage.getItem(storageKey(item));
     if (known) {
       localStorage.removeItem(storageKey(item));
-      request(address(item, `/uploads/${JSON.parse(known).id}`), { method: "DELETE" }).catch(() => {});
+      request(address(item, `/uploads/${JSON.parse(known).id}`), { method: "DELETE" }).catch(
+        () => {},
+      );
     }
   }
   items = [];
   notify();
 }
 
-const storageKey = ({ bucket, key, file }) => `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
+const storageKey = ({ bucket, key, file }) =>
+  `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
 
 function address({ bucket, key, file }, path) {
   return `/api/objects/${bucket}${path}?${new URLSearchParams({ key, type: file.type, modified: file.lastModified })}`;
@@ -103,7 +116,8 @@ function address({ bucket, key, file }, path) {
 async function send(item) {
   item.stop = new AbortController();
   item.sent = 0;
-  if (item.file.size <= SINGLE_PUT_BYTES) await withRetry(item, () => put(item, address(item, "/content"), item.file, {}));
+  if (item.file.size <= SINGLE_PUT_BYTES)
+    await withRetry(item, () => put(item, address(item, "/content"), item.file, {}));
   else await sendParts(item);
   Object.assign(item, { state: "done", sent: item.file.size, file: { size: item.file.size } });
   notify();
@@ -127,12 +141,16 @@ async function sendParts(item) {
     for (let job = left.shift(); job; job = left.shift()) {
       const [number, part] = job;
       const path = address(item, `/uploads/${id}/parts/${number}`);
-      etags[number - 1] = (await withRetry(item, () => put(item, path, part, sentByPart, number))).etag;
+      etags[number - 1] = (
+        await withRetry(item, () => put(item, path, part, sentByPart, number))
+      ).etag;
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
   const body = { etags, size: item.file.size };
-  await withRetry(item, () => request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }));
+  await withRetry(item, () =>
+    request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }),
+  );
   localStorage.removeItem(storageKey(item));
 }
 
@@ -142,7 +160,10 @@ async function startOrResume(item) {
   const { signal } = item.stop;
   if (known) {
     try {
-      return { ...known, arrived: await request(address(item, `/uploads/${known.id}`), { signal }) };
+      return {
+        ...known,
+        arrived: await request(address(item, `/uploads/${known.id}`), { signal }),
+      };
     } catch (error) {
       if (error.code !== "NoSuchUpload") throw error;
     }

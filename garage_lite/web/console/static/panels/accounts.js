@@ -10,7 +10,8 @@ import { html, useState } from "../view.js";
 import { Account, AccountTags, Invitation, OwnPassword } from "./accounts/account.js";
 import { placeOf } from "./accounts/grants.js";
 
-export const Panel = ({ parts }) => (parts[0] ? html`<${Account} key=${parts[0]} name=${parts[0]} />` : html`<${Accounts} />`);
+export const Panel = ({ parts }) =>
+  parts[0] ? html`<${Account} key=${parts[0]} name=${parts[0]} />` : html`<${Accounts} />`;
 
 function Accounts() {
   const result = useQuery(() => read("ListAccounts"), [], 15);
@@ -18,29 +19,46 @@ function Accounts() {
   const [made, setMade] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("people.create")}</button>`;
   const submit = async ({ person, administrator, password }) =>
-    setMade(await change("CreateAccount", { name: person, administrator: Boolean(administrator) }, {}, password));
+    setMade(
+      await change(
+        "CreateAccount",
+        { name: person, administrator: Boolean(administrator) },
+        {},
+        password,
+      ),
+    );
   return html`
     <header class="spread"><${Title}>${t("shell.accounts")}<//>${result.data?.length > 0 && create}</header>
-    <${QueryResult} result=${result}>${(accounts) => accounts.length ? html`<${Table} accounts=${accounts} />`
-      : html`<div class="card empty"><h2>${t("people.none")}</h2><p>${t("people.what")}</p>${create}</div>`}<//>
+    <${QueryResult} result=${result}>${(accounts) =>
+      accounts.length
+        ? html`<${Table} accounts=${accounts} />`
+        : html`<div class="card empty"><h2>${t("people.none")}</h2><p>${t("people.what")}</p>${create}</div>`}<//>
     <p class="hint">${t("people.node_admin")} <a href="/manual/accounts" target="_blank">${t("shell.manual")}</a></p>
-    ${creating && html`<${FormDialog} title=${t("people.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
+    ${
+      creating &&
+      html`<${FormDialog} title=${t("people.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
       <${Field} label=${t("welcome.name")} hint=${t("people.name_hint")} name="person" required autofocus autocomplete="off" />
       <label class="check"><input type="checkbox" name="administrator" /><span>${t("people.administrator")}<br />
         <span class="hint">${t("people.administrator_hint")}</span></span></label>
-      <${OwnPassword} /><//>`}
+      <${OwnPassword} /><//>`
+    }
     ${made && html`<${Invitation} account=${made} close=${() => go("accounts", made.name)} />`}`;
 }
 
 function accessOf({ administrator, grants, hasPolicy }) {
   if (administrator) return t("people.everything");
   const places = [...grants.map(placeOf), ...(hasPolicy ? [t("people.policy")] : [])];
-  return places.slice(0, 3).join(", ") + (places.length > 3 ? " …" : "") || html`<span class="soft">${t("people.nothing")}</span>`;
+  return (
+    places.slice(0, 3).join(", ") + (places.length > 3 ? " …" : "") ||
+    html`<span class="soft">${t("people.nothing")}</span>`
+  );
 }
 
 const Table = ({ accounts }) => html`
   <div class="table" tabindex="0" role="region" aria-label=${t("shell.accounts")}><table>
     <thead><tr><th>${t("welcome.name")}</th><th>${t("people.grants")}</th></tr></thead>
-    <tbody>${accounts.map((account) => html`<tr key=${account.name}>
+    <tbody>${accounts.map(
+      (account) => html`<tr key=${account.name}>
       <th scope="row"><a class="row-link" href=${to("accounts", account.name)}>${sanitizeName(account.name)}</a> <${AccountTags} account=${account} /></th>
-      <td>${accessOf(account)}</td></tr>`)}</tbody></table></div>`;
+      <td>${accessOf(account)}</td></tr>`,
+    )}</tbody></table></div>`;

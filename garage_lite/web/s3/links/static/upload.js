@@ -10,12 +10,20 @@ const element = (tag, properties) => Object.assign(document.createElement(tag), 
 function request(method, file, bar) {
   const access = new URLSearchParams(location.search).get("access") || "";
   const fields = { name: file.name, size: file.size, modified: file.lastModified, access };
-  const query = Object.entries(fields).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  const query = Object.entries(fields).map(
+    ([name, value]) => `${name}=${encodeURIComponent(value)}`,
+  );
   return new Promise((resolve, reject) => {
     const xhr = new XMLHttpRequest();
     xhr.open(method, `?${query.join("&")}`);
-    if (bar) xhr.upload.onprogress = (event) => { bar.value = event.loaded; };
-    xhr.onloadend = () => (xhr.status === 200 ? resolve(xhr.responseText) : reject(new Error(xhr.responseText || texts.interrupted)));
+    if (bar)
+      xhr.upload.onprogress = (event) => {
+        bar.value = event.loaded;
+      };
+    xhr.onloadend = () =>
+      xhr.status === 200
+        ? resolve(xhr.responseText)
+        : reject(new Error(xhr.responseText || texts.interrupted));
     xhr.send(bar ? file : null);
   });
 }
@@ -23,7 +31,8 @@ function request(method, file, bar) {
 function enqueue(file, row) {
   const show = (...status) => {
     row.replaceChildren(element("span", { textContent: file.name }), ...status);
-    document.querySelector("[role=status]").textContent = `${texts.summary} ${list.querySelectorAll(".sent").length} / ${list.children.length}`;
+    document.querySelector("[role=status]").textContent =
+      `${texts.summary} ${list.querySelectorAll(".sent").length} / ${list.children.length}`;
   };
   show(element("small", { textContent: texts.waiting }));
   queue = queue.then(async () => {
@@ -34,8 +43,10 @@ function enqueue(file, row) {
       document.getElementById("room").textContent = await request("PUT", file, bar);
       show(element("small", { className: "sent", textContent: texts.sent }));
     } catch (error) {
-      show(element("button", { textContent: texts.retry, onclick: () => enqueue(file, row) }),
-        element("p", { className: "error", role: "alert", textContent: error.message }));
+      show(
+        element("button", { textContent: texts.retry, onclick: () => enqueue(file, row) }),
+        element("p", { className: "error", role: "alert", textContent: error.message }),
+      );
     }
   });
 }

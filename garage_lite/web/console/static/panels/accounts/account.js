@@ -26,7 +26,9 @@ const ACTIONS = {
 export const OwnPassword = () => html`
   <${Field} label=${t("people.own_password")} name="password" type="password" required autocomplete="current-password" />`;
 
-export const AccountTags = ({ account: { administrator, state, secondFactor } }) => html`<span class="state-tags">
+export const AccountTags = ({
+  account: { administrator, state, secondFactor },
+}) => html`<span class="state-tags">
   <${Tag}>${t(administrator ? "people.administrator" : "people.member")}<//>
   ${state !== "active" && html`<${Tag} kind=${state === "disabled" ? "bad" : "warn"}>${t(`people.state_${state.toLowerCase()}`)}<//>`}
   ${secondFactor && html`<${Tag} kind="good">${t("factor.title")}<//>`}</span>`;
@@ -39,10 +41,18 @@ export function Account({ name }) {
     <${QueryResult} result=${result}>${(account) => html`
       <header class="stack"><${Title}>${sanitizeName(account.name)}<//><${AccountTags} account=${account} /></header>
       <div class="stack narrow">
-        ${account.administrator ? html`<p>${t("people.administrator_hint")}</p>`
-          : html`<${Grants} account=${account} reload=${result.reload} /><${Quota} account=${account} update=${update} />`}
-        ${account.keys.length > 0 && html`<section class="card stack"><h2>${t("keys.title")}</h2><ul class="names">${account.keys.map((key) => html`
-          <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`)}</ul></section>`}
+        ${
+          account.administrator
+            ? html`<p>${t("people.administrator_hint")}</p>`
+            : html`<${Grants} account=${account} reload=${result.reload} /><${Quota} account=${account} update=${update} />`
+        }
+        ${
+          account.keys.length > 0 &&
+          html`<section class="card stack"><h2>${t("keys.title")}</h2><ul class="names">${account.keys.map(
+            (key) => html`
+          <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`,
+          )}</ul></section>`
+        }
         ${(!account.administrator || account.policy) && html`<${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} />`}
         <${Actions} key="actions" account=${account} reload=${result.reload} /></div>`}<//>`;
 }
@@ -51,7 +61,12 @@ function Actions({ account, reload }) {
   const [action, setAction] = useState(null);
   const [invited, setInvited] = useState(null);
   const { name, administrator, state } = account;
-  const offered = [...(name === user.name ? [] : ["reset"]), administrator ? "demote" : "promote", state === "disabled" ? "enable" : "disable", "delete"];
+  const offered = [
+    ...(name === user.name ? [] : ["reset"]),
+    administrator ? "demote" : "promote",
+    state === "disabled" ? "enable" : "disable",
+    "delete",
+  ];
   const [operation, fields, needsPassword] = ACTIONS[action] ?? [];
   const isEnding = ["disable", "delete"].includes(action);
   const submit = async ({ password }) => {
@@ -61,11 +76,16 @@ function Actions({ account, reload }) {
     if (changed.invitation) setInvited(changed);
     await reload();
   };
-  return html`<div class="row">${offered.map((each) => html`
-      <button key=${each} class="button ${each === "delete" ? "danger" : ""}" onClick=${() => setAction(each)}>${t(`people.${each}`)}</button>`)}</div>
-    ${action && html`<${FormDialog} title=${sanitizeName(name)} action=${t(`people.${action}`)} danger=${isEnding} close=${() => setAction(null)} submit=${submit}>
+  return html`<div class="row">${offered.map(
+    (each) => html`
+      <button key=${each} class="button ${each === "delete" ? "danger" : ""}" onClick=${() => setAction(each)}>${t(`people.${each}`)}</button>`,
+  )}</div>
+    ${
+      action &&
+      html`<${FormDialog} title=${sanitizeName(name)} action=${t(`people.${action}`)} danger=${isEnding} close=${() => setAction(null)} submit=${submit}>
       <p>${t(`people.${action}_hint`)}</p>${administrator && (isEnding || action === "demote") && html`<p>${t("people.knew_secrets")}</p>`}
-      ${needsPassword && html`<${OwnPassword} />`}<//>`}
+      ${needsPassword && html`<${OwnPassword} />`}<//>`
+    }
     ${invited && html`<${Invitation} account=${invited} close=${() => setInvited(null)} />`}`;
 }
 

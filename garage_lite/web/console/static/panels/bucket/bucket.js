@@ -21,7 +21,10 @@ const TABS = {
 /** Views that belong to the tab "files". */
 const FILE_VIEWS = { deleted: () => import("./versions/deleted.js") };
 
-const tabsOf = (member) => (member ? ["files", member.website && "website", member.owner && "settings"].filter(Boolean) : Object.keys(TABS));
+const tabsOf = (member) =>
+  member
+    ? ["files", member.website && "website", member.owner && "settings"].filter(Boolean)
+    : Object.keys(TABS);
 
 export function Bucket({ id, tab, query }) {
   const result = useQuery(() => read("GetBucketInfo", { id }), [id], 30);
@@ -29,17 +32,29 @@ export function Bucket({ id, tab, query }) {
   const current = tabs.includes(tab) ? tab : "files";
   const view = Object.hasOwn(FILE_VIEWS, tab) ? tab : current;
   // Applications change the bucket too, so each view starts from its present state.
-  useEffect(() => { if (result.data) result.reload(); }, [view]);
+  useEffect(() => {
+    if (result.data) result.reload();
+  }, [view]);
   return html`<${QueryResult} result=${result}>${(bucket) => html`
     <header class="stack bucket-head">
       <a class="row back" href=${to("buckets")}><${Icon} name="back" /><span class="wide-label">${t("shell.buckets")}</span></a>
       <div class="spread"><${Title}>${nameOf(bucket)}<//>${"bytes" in bucket && html`<${Size} bucket=${bucket} />`}</div>
       <div class="spread"><${StateTags} bucket=${bucket} />
-        ${bucket.versioning && view === "files" && seesVersions(bucket, query.get("at") ?? "") && html`<a class="button small" href=${to("buckets", id, "deleted", { at: query.get("at") })}>
-          <${Icon} name="trash" />${t("versions.deleted")}</a>`}</div>
+        ${
+          bucket.versioning &&
+          view === "files" &&
+          seesVersions(bucket, query.get("at") ?? "") &&
+          html`<a class="button small" href=${to("buckets", id, "deleted", { at: query.get("at") })}>
+          <${Icon} name="trash" />${t("versions.deleted")}</a>`
+        }</div>
       <${PublicWriteWarning} bucket=${bucket} />
-      ${(tabs.length > 1 || view !== current) && html`<nav class="tabs" aria-label=${nameOf(bucket)}>${tabs.map((name) => html`
-        <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`)}</nav>`}
+      ${
+        (tabs.length > 1 || view !== current) &&
+        html`<nav class="tabs" aria-label=${nameOf(bucket)}>${tabs.map(
+          (name) => html`
+        <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`,
+        )}</nav>`
+      }
     </header>
     <${Tab} key=${view} load=${FILE_VIEWS[view] ?? TABS[view]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
 }

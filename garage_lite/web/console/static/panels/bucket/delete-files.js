@@ -23,14 +23,16 @@ export function DeleteDialog({ bucket, names, close, changed }) {
     let deleted = 0;
     const deleteBatch = async (body) => {
       const response = await request(`/api/objects/${bucket.id}/delete`, { body });
-      if (response.failed.length) throw new Error(`${response.failed[0].key}: ${response.failed[0].message}`);
+      if (response.failed.length)
+        throw new Error(`${response.failed[0].key}: ${response.failed[0].message}`);
       setGone((deleted += response.deleted));
       return response.more && !stopped.current;
     };
     setGone(0);
     setError(null);
     try {
-      for (let from = 0; from < files.length && !stopped.current; from += KEYS) await deleteBatch({ keys: files.slice(from, from + KEYS) });
+      for (let from = 0; from < files.length && !stopped.current; from += KEYS)
+        await deleteBatch({ keys: files.slice(from, from + KEYS) });
       for (const folder of folders) while (!stopped.current && (await deleteBatch({ folder })));
       toast(t("deleting.done", { n: deleted }));
       leave();
@@ -40,7 +42,10 @@ export function DeleteDialog({ bucket, names, close, changed }) {
     }
     changed();
   };
-  const what = [files.length && t("deleting.files", { n: files.length }), folders.length && t("deleting.folders", { n: folders.length })];
+  const what = [
+    files.length && t("deleting.files", { n: files.length }),
+    folders.length && t("deleting.folders", { n: folders.length }),
+  ];
   return html`
     <${Dialog} title=${t("deleting.title")} close=${leave}>
       <p>${what.filter(Boolean).join(" ")} ${t(CONSEQUENCES[bucket.versioning] ?? "deleting.forever")}</p>

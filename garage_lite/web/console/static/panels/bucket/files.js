@@ -25,7 +25,10 @@ import { ShareDialog } from "./sharing.js";
 import { HistoryDialog } from "./versions/history.js";
 
 const VIEW_KEY = "files view";
-const ORDERS = ["name", "size", "modified"].flatMap((sort) => [{ sort, descending: false }, { sort, descending: true }]);
+const ORDERS = ["name", "size", "modified"].flatMap((sort) => [
+  { sort, descending: false },
+  { sort, descending: true },
+]);
 
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
@@ -51,13 +54,14 @@ export function Tab({ bucket, query, reload }) {
     folder.reload();
     reload();
   };
-  const add = (found) => withToast(async () => {
-    const files = found.map(({ path, file }) => ({ key: at + path, file }));
-    setChecking(files.length > PRESENT_MAX);
-    const there = await existingKeys(bucket.id, files).finally(() => setChecking(false));
-    if (there.size) setConflict({ files, there });
-    else upload(bucket.id, files);
-  });
+  const add = (found) =>
+    withToast(async () => {
+      const files = found.map(({ path, file }) => ({ key: at + path, file }));
+      setChecking(files.length > PRESENT_MAX);
+      const there = await existingKeys(bucket.id, files).finally(() => setChecking(false));
+      if (there.size) setConflict({ files, there });
+      else upload(bucket.id, files);
+    });
   const archive = async (top, keys) => {
     setPacking(true);
     await withToast(async () => {
@@ -80,8 +84,11 @@ export function Tab({ bucket, query, reload }) {
         <div class="files-head">
           ${at && html`<${Path} bucket=${bucket} at=${at} />`}
           <div class="row">
-            ${mayWrite(bucket, at) && html`<${UploadButtons} add=${add} />
-            <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>`}
+            ${
+              mayWrite(bucket, at) &&
+              html`<${UploadButtons} add=${add} />
+            <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />${t("files.new_folder")}</button>`
+            }
             <button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />${t("links.share_folder")}</button>
             ${entries?.length > 0 && !search && html`<button class="button" disabled=${packing} onClick=${() => archive(at)}><${Icon} name="down" />${t("files.zip")}</button>`}
           </div>
@@ -96,8 +103,12 @@ export function Tab({ bucket, query, reload }) {
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && (view === "grid" ? html`<${Grid} key=${at} ...${shared} />` : html`<${List} ...${shared} order=${order} setOrder=${setOrder} />`)}
       ${entries?.length === 0 && !folder.reading && !folder.stopped && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
-      ${entries && folder.total > entries.length && html`<div class="row middle"><span class="soft">${t("browser.shown", { n: entries.length, total: folder.total })}</span>
-        <button class="button" disabled=${!folder.hasMore} onClick=${folder.more}>${t("files.more")}</button></div>`}
+      ${
+        entries &&
+        folder.total > entries.length &&
+        html`<div class="row middle"><span class="soft">${t("browser.shown", { n: entries.length, total: folder.total })}</span>
+        <button class="button" disabled=${!folder.hasMore} onClick=${folder.more}>${t("files.more")}</button></div>`
+      }
     <//>
     <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
     <${Dialogs} key=${dialog.name} ...${{ ...dialog, bucket, at, folder, open, archive, changed }} close=${() => setDialog((now) => (now.name === dialog.name ? {} : now))} />
@@ -108,11 +119,17 @@ function Dialogs({ name, entry, keys, ...shared }) {
   const { bucket, close, changed } = shared;
   if (name === "preview") return html`<${Preview} ...${shared} object=${entry} />`;
   if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
-  if (name === "share") return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
-  if (name === "history") return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
-  if (name === "delete") return html`<${DeleteDialog} bucket=${bucket} names=${keys} close=${close} changed=${changed} />`;
+  if (name === "share")
+    return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
+  if (name === "history")
+    return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
+  if (name === "delete")
+    return html`<${DeleteDialog} bucket=${bucket} names=${keys} close=${close} changed=${changed} />`;
   if (name === "folder") return html`<${NewFolder} ...${shared} />`;
-  return ["rename", "move", "copy"].includes(name) && html`<${MoveDialog} ...${shared} keys=${keys} mode=${name} />`;
+  return (
+    ["rename", "move", "copy"].includes(name) &&
+    html`<${MoveDialog} ...${shared} keys=${keys} mode=${name} />`
+  );
 }
 
 function ViewOptions({ typed, setTyped, order, setOrder, view, setView }) {
@@ -122,8 +139,10 @@ function ViewOptions({ typed, setTyped, order, setOrder, view, setView }) {
       <input type="search" maxlength="200" placeholder=${t("browser.search")} value=${typed} onInput=${(event) => setTyped(event.target.value)} /></label>
     <select aria-label=${t("browser.sort")} value=${orderName(order)} onChange=${(event) => setOrder(ORDERS[event.target.selectedIndex])}>
       ${ORDERS.map(orderName).map((name) => html`<option key=${name} value=${name}>${t(`browser.${name}`)}</option>`)}</select>
-    <div class="segments" role="group" aria-label=${t("browser.view")}>${["list", "grid"].map((name) => html`
-      <button key=${name} aria-pressed=${view === name ? "true" : "false"} onClick=${() => setView(name)}>${t(`browser.${name}`)}</button>`)}</div></div>`;
+    <div class="segments" role="group" aria-label=${t("browser.view")}>${["list", "grid"].map(
+      (name) => html`
+      <button key=${name} aria-pressed=${view === name ? "true" : "false"} onClick=${() => setView(name)}>${t(`browser.${name}`)}</button>`,
+    )}</div></div>`;
 }
 
 const Selection = ({ bucket, at, chosen, setChosen, open, packing, download }) => html`
@@ -137,10 +156,16 @@ const Selection = ({ bucket, at, chosen, setChosen, open, packing, download }) =
 /** Say so whenever the list is not the whole result. */
 function Status({ folder, search, packing }) {
   if (packing) return html`<${Spinner} text=${t("browser.packing")} />`;
-  if (folder.reading && folder.read) return html`<${Spinner} text=${t(search ? "browser.searching" : "browser.sorting", { n: folder.read })} />`;
-  if (!folder.entries?.length && !folder.error && folder.reading !== false) return html`<${Spinner} />`;
+  if (folder.reading && folder.read)
+    return html`<${Spinner} text=${t(search ? "browser.searching" : "browser.sorting", { n: folder.read })} />`;
+  if (!folder.entries?.length && !folder.error && folder.reading !== false)
+    return html`<${Spinner} />`;
   const further = html`<button class="button small" onClick=${folder.searchFurther}>${t("browser.search_further")}</button>`;
-  return folder.stopped && !folder.reading && html`<${Notice} kind="warn" action=${further}>${t("browser.search_stopped", { n: folder.read })}<//>`;
+  return (
+    folder.stopped &&
+    !folder.reading &&
+    html`<${Notice} kind="warn" action=${further}>${t("browser.search_stopped", { n: folder.read })}<//>`
+  );
 }
 
 /**
@@ -150,7 +175,9 @@ function Status({ folder, search, packing }) {
  * update, which would be too slow for a long file list.
  */
 function UploadWatcher({ bucket, changed }) {
-  const done = useUploads().filter((item) => item.bucket === bucket && item.state === "done").length;
+  const done = useUploads().filter(
+    (item) => item.bucket === bucket && item.state === "done",
+  ).length;
   const before = useRef(done);
   const latest = useRef(changed); // the folder or search may change before the timer fires
   latest.current = changed;
@@ -167,7 +194,10 @@ function UploadWatcher({ bucket, changed }) {
 
 function Path({ bucket, at }) {
   const names = at.split("/").filter(Boolean);
-  const steps = names.map((name, index) => ({ name, at: `${names.slice(0, index + 1).join("/")}/` }));
+  const steps = names.map((name, index) => ({
+    name,
+    at: `${names.slice(0, index + 1).join("/")}/`,
+  }));
   return html`<nav class="path" aria-label=${t("files.path")}>
     <a href=${to("buckets", bucket.id, "files")}>${nameOf(bucket)}</a>
     ${steps.map((step) => html`<span key=${step.at}><span aria-hidden="true"> / </span><a href=${to("buckets", bucket.id, "files", { at: step.at })}>${sanitizeName(step.name)}</a></span>`)}</nav>`;
@@ -206,7 +236,9 @@ function DropZone({ drop, children }) {
 }
 
 function Empty({ bucket, at, search }) {
-  const uploads = useUploads().filter((item) => item.bucket === bucket.id && item.key.startsWith(at));
+  const uploads = useUploads().filter(
+    (item) => item.bucket === bucket.id && item.key.startsWith(at),
+  );
   // A file that has arrived since the folder was listed appears with the next listing.
   const done = uploads.filter(({ state }) => state === "done").length;
   const doneBefore = useRef(done);

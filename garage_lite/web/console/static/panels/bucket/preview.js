@@ -27,13 +27,21 @@ export function Preview({ bucket, object, folder, open, close }) {
   }, [object.key, folder.hasMore]);
   useLayoutEffect(() => {
     const pressed = (event) => {
-      if (event.altKey || event.ctrlKey || event.metaKey || event.shiftKey || event.target.closest?.(USES_ARROWS)) return;
+      if (
+        event.altKey ||
+        event.ctrlKey ||
+        event.metaKey ||
+        event.shiftKey ||
+        event.target.closest?.(USES_ARROWS)
+      )
+        return;
       show({ ArrowLeft: previous, ArrowRight: next }[event.key]);
     };
     addEventListener("keydown", pressed);
     return () => removeEventListener("keydown", pressed);
   });
-  const step = (entry, text) => html`<button class="button small" aria-disabled=${entry ? "false" : "true"} onClick=${() => show(entry)}>${t(text)}</button>`;
+  const step = (entry, text) =>
+    html`<button class="button small" aria-disabled=${entry ? "false" : "true"} onClick=${() => show(entry)}>${t(text)}</button>`;
   return html`
     <${Dialog} title=${sanitizeName(name)} close=${close} wide>
       ${files.length > 1 && html`<div class="spread">${step(previous, "browser.previous")}${step(next, "browser.next")}</div>`}
@@ -55,14 +63,17 @@ function Content({ bucket, object }) {
   const kind = kindOf(object.key);
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
   if (!kind) return html`<${Text} bucket=${bucket} object=${object} />`;
-  if (broken) return html`<p class="look soft">${t(isHeic(object.key) ? "browser.no_heic" : "browser.broken")}</p>`;
+  if (broken)
+    return html`<p class="look soft">${t(isHeic(object.key) ? "browser.no_heic" : "browser.broken")}</p>`;
   if (kind === "pdf") {
-    if (!navigator.pdfViewerEnabled) return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
+    if (!navigator.pdfViewerEnabled)
+      return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
     return html`<iframe class="look-pdf" src="${contentOf(bucket, object.key, "pdf")}#navpanes=0" title=${sanitizeName(object.key)}></iframe>`;
   }
   const source = contentOf(bucket, object.key, "media");
   const failed = () => setBroken(true);
-  if (kind === "img") return html`<div class="look"><img src=${source} alt=${object.key} onError=${failed} /></div>`;
+  if (kind === "img")
+    return html`<div class="look"><img src=${source} alt=${object.key} onError=${failed} /></div>`;
   return html`<div class="look"><${kind} src=${source} controls preload="metadata" onError=${failed} /></div>`;
 }
 

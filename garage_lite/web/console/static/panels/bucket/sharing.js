@@ -11,15 +11,18 @@ import { nameOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
 /** Hosts that are only reachable from the local network. */
-const LOCAL_HOSTS = /^[^.[]+$|\.(local|lan|home|home\.arpa|internal|localdomain|fritz\.box)$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
+const LOCAL_HOSTS =
+  /^[^.[]+$|\.(local|lan|home|home\.arpa|internal|localdomain|fritz\.box)$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
 
 /** Return a share link, or a presigned URL while a node is too old to serve share links. */
 const linkTo = async (bucket, key, body) =>
-  await request(`/api/objects/${bucket.id}/links`, { query: { key }, body }) ?? presignedUrl(bucket, key, body.seconds);
+  (await request(`/api/objects/${bucket.id}/links`, { query: { key }, body })) ??
+  presignedUrl(bucket, key, body.seconds);
 
 /** If no access key can read the bucket, create one just for these URLs. */
 async function presignedUrl(bucket, key, seconds) {
-  const requestLink = () => request(`/api/objects/${bucket.id}/share`, { query: { key }, body: { seconds } });
+  const requestLink = () =>
+    request(`/api/objects/${bucket.id}/share`, { query: { key }, body: { seconds } });
   const found = await requestLink();
   if (found) return found;
   const { accessKeyId } = await change("CreateKey", { name: t("sharing.key_name") });
@@ -33,15 +36,23 @@ export function ShareDialog({ bucket, object, close }) {
   const make = async (options) => setLink(await linkTo(bucket, object.key, options));
   return html`
     <${Dialog} title=${t("sharing.title", { name: sanitizeName(object.key.split("/").findLast(Boolean) ?? nameOf(bucket)) })} close=${close}>
-      ${link ? html`<div class="share stack">
+      ${
+        link
+          ? html`<div class="share stack">
         <${Copyable} text=${link.url} label=${t("sharing.link")} />
-        <p>${t("sharing.until", { when: dateTime(link.until) })} ${link.id
-          && html`<a href=${to("buckets", bucket.id, "access")} onClick=${close}>${t("links.manage")}</a>`}</p>
+        <p>${t("sharing.until", { when: dateTime(link.until) })} ${
+          link.id &&
+          html`<a href=${to("buckets", bucket.id, "access")} onClick=${close}>${t("links.manage")}</a>`
+        }</p>
         ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t("sharing.near", { host: new URL(link.url).hostname })}<//>`}
-        ${link.id ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
-          : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`}
+        ${
+          link.id
+            ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
+            : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`
+        }
         <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div></div>`
-    : html`<${Options} isFolder=${/(^|\/)$/.test(object.key)} make=${make} close=${close} />`}
+          : html`<${Options} isFolder=${/(^|\/)$/.test(object.key)} make=${make} close=${close} />`
+      }
     <//>`;
 }
 
@@ -54,13 +65,23 @@ function Options({ isFolder, make, close }) {
     event.preventDefault();
     const fields = new FormData(event.target);
     setBusy(true);
-    await make({ kind, seconds: hours * 3600, password: fields.get("link-password"), limitBytes: Math.round(fields.get("limit") * 1e9) }).catch(setError);
+    await make({
+      kind,
+      seconds: hours * 3600,
+      password: fields.get("link-password"),
+      limitBytes: Math.round(fields.get("limit") * 1e9),
+    }).catch(setError);
     setBusy(false);
   };
   return html`<form class="stack" onSubmit=${submit}>
-    ${isFolder && html`<fieldset class="row"><legend>${t("links.purpose")}</legend>${["folder", "upload"].map((each) => html`
+    ${
+      isFolder &&
+      html`<fieldset class="row"><legend>${t("links.purpose")}</legend>${["folder", "upload"].map(
+        (each) => html`
       <label key=${each} class="check"><input type="radio" name="kind" checked=${kind === each} onChange=${() => setKind(each)} />
-        <span>${t(`links.purpose_${each}`)}</span></label>`)}</fieldset>`}
+        <span>${t(`links.purpose_${each}`)}</span></label>`,
+      )}</fieldset>`
+    }
     <p>${t(`links.hint_${kind}`)}</p>
     ${kind === "upload" && html`<${Field} label=${t("links.limit")} name="limit" type="number" step="any" min="0.001" max="1000000" defaultValue="5" required />`}
     <${Field} label=${t("sharing.how_long")} name="hours">${(attributes) => html`

@@ -6,7 +6,7 @@ import { html } from "../../view.js";
 /** Return "private", "public", or the only kind of route by which the bucket is partly open. */
 export function exposureOf({ publicRoutes: routes = [] }) {
   if (routes.some((route) => ["policy", "acl", "website"].includes(route))) return "public";
-  return routes.includes("objectAcls") ? "objectAcls" : routes[0] ?? "private";
+  return routes.includes("objectAcls") ? "objectAcls" : (routes[0] ?? "private");
 }
 
 export function StateTags({ bucket }) {
@@ -19,8 +19,11 @@ export function StateTags({ bucket }) {
     bucket.encryption && t("exposure.tag_encryption"),
   ];
   return html`<span class="state-tags">
-    ${bucket.publicAccess?.write?.length > 0 && bucket.publicRoutes?.includes("policy") ? html`<${Tag} kind="bad">${t("exposure.tag_writable")}<//>`
-      : html`<${Tag} kind=${exposure === "private" ? "" : "warn"}>${t(`exposure.tag_${exposure}`)}<//>`}
+    ${
+      bucket.publicAccess?.write?.length > 0 && bucket.publicRoutes?.includes("policy")
+        ? html`<${Tag} kind="bad">${t("exposure.tag_writable")}<//>`
+        : html`<${Tag} kind=${exposure === "private" ? "" : "warn"}>${t(`exposure.tag_${exposure}`)}<//>`
+    }
     ${bucket.websiteConflicts && html`<${Tag} kind="bad">${t("website.conflict_tag")}<//>`}
     ${others.filter(Boolean).map((text) => html`<${Tag} key=${text} kind="good">${text}<//>`)}</span>`;
 }

@@ -15,9 +15,14 @@ export function Actions({ bucket, entry, open, archive, close }) {
   const download = html`<${Icon} name="down" />${t("download")}`;
   return html`<${Dialog} title=${sanitizeName(baseName(key))} close=${close}>
     <div class="entry-menu">
-      ${isFolder(key)
-        ? html`<button class="button quiet" onClick=${() => { close(); archive(key); }}>${download}</button>`
-        : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`}
+      ${
+        isFolder(key)
+          ? html`<button class="button quiet" onClick=${() => {
+              close();
+              archive(key);
+            }}>${download}</button>`
+          : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`
+      }
       ${item("share", "share", "share")}
       ${!isFolder(key) && bucket.versioning && seesVersions(bucket, key) && item("history", "history", "versions.history")}
       ${mayWrite(bucket, key) && item("rename", "edit", "browser.rename")}

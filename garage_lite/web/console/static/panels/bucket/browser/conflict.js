@@ -15,7 +15,8 @@ export async function existingKeys(bucket, files) {
   const found = new Set();
   for (let from = 0; from < files.length; from += PRESENT_MAX) {
     const keys = files.slice(from, from + PRESENT_MAX).map(({ key }) => key);
-    for (const key of await request(`/api/objects/${bucket}/present`, { body: { keys } })) found.add(key);
+    for (const key of await request(`/api/objects/${bucket}/present`, { body: { keys } }))
+      found.add(key);
   }
   return found;
 }
@@ -26,7 +27,10 @@ async function withFreeNames(bucket, files, there) {
   const own = new Set(files.map(({ key }) => key));
   let left = files.filter(({ key }) => there.has(key));
   for (let number = 2; left.length; number++) {
-    const tried = left.map(({ key, file }) => ({ key: key.replace(/([^/])(\.[^./]*)?$/, `$1 (${number})$2`), file }));
+    const tried = left.map(({ key, file }) => ({
+      key: key.replace(/([^/])(\.[^./]*)?$/, `$1 (${number})$2`),
+      file,
+    }));
     const taken = await existingKeys(bucket, tried);
     const isFree = ({ key }) => !taken.has(key) && !own.has(key);
     for (const each of tried.filter(isFree)) named.push(each);
@@ -36,7 +40,10 @@ async function withFreeNames(bucket, files, there) {
 }
 
 function Comparison({ bucket, name, file }) {
-  const { data, error } = useQuery(() => request(`/api/objects/${bucket}`, { query: { prefix: name } }), [name]);
+  const { data, error } = useQuery(
+    () => request(`/api/objects/${bucket}`, { query: { prefix: name } }),
+    [name],
+  );
   const stored = data?.objects.find(({ key }) => key === name);
   const describe = (text, size, when) => t(text, { size: bytes(size), when: dateTime(when) });
   return html`<li><div><strong>${sanitizeName(name)}</strong>
@@ -51,8 +58,13 @@ export function Replace({ bucket, files, there, close }) {
     else toast(t("files.nothing_left"));
   };
   return html`<${FormDialog} title=${t("files.replace", { n: there.size })} action=${t("files.replace_them")} close=${close} submit=${() => start(files)}>
-    <ul class="names">${files.filter(({ key }) => there.has(key)).slice(0, SHOWN).map(({ key, file }) => html`
-      <${Comparison} key=${key} bucket=${bucket.id} name=${key} file=${file} />`)}</ul>
+    <ul class="names">${files
+      .filter(({ key }) => there.has(key))
+      .slice(0, SHOWN)
+      .map(
+        ({ key, file }) => html`
+      <${Comparison} key=${key} bucket=${bucket.id} name=${key} file=${file} />`,
+      )}</ul>
     ${there.size > SHOWN && html`<p class="soft">${t("uploads.more", { n: there.size - SHOWN })}</p>`}
     <${AsyncButton} class="button" run=${() => withToast(async () => start(await withFreeNames(bucket.id, files, there)))}>${t("files.keep_both")}<//>
     <button type="button" class="button" onClick=${() => start(files.filter(({ key }) => !there.has(key)))}>${t("files.skip_them")}</button><//>`;

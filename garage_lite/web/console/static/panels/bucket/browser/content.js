@@ -14,13 +14,15 @@ export const kindOf = (key) => Object.keys(KINDS).find((kind) => KINDS[kind].tes
 /** Few browsers decode this format. The preview that an iPhone embeds in it needs the same decoder. */
 export const isHeic = (key) => /\.hei[cf]$/i.test(key);
 
-export const contentOf = (bucket, key, view) => `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
+export const contentOf = (bucket, key, view) =>
+  `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
 
 /** The node accepts 256 KiB in one form. */
 const FORM_BYTES = 250_000;
 const FRAME = "archive-download";
 
-export const fitsOneArchive = (folder, keys) => `${new URLSearchParams({ names: JSON.stringify(relative(folder, keys)) })}`.length <= FORM_BYTES;
+export const fitsOneArchive = (folder, keys) =>
+  `${new URLSearchParams({ names: JSON.stringify(relative(folder, keys)) })}`.length <= FORM_BYTES;
 
 const relative = (folder, keys) => keys.map((key) => key.slice(folder.length));
 
@@ -37,7 +39,8 @@ export async function downloadArchive(bucket, folder, keys) {
     return;
   }
   // The form goes to a frame, so that the browser does not prepare to leave the page.
-  if (!document.getElementsByName(FRAME).length) document.body.append(element("iframe", { name: FRAME, hidden: true }));
+  if (!document.getElementsByName(FRAME).length)
+    document.body.append(element("iframe", { name: FRAME, hidden: true }));
   const form = element("form", { method: "post", action: address, target: FRAME, hidden: true });
   form.append(element("input", { name: "names", value: JSON.stringify(names) }));
   document.body.append(form);

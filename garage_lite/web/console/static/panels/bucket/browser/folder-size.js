@@ -33,7 +33,9 @@ export function FolderSize({ bucket, entry }) {
   useEffect(() => {
     let controller;
     const count = async (signal) => {
-      const total = await measure(bucket.id, entry.key, signal).catch((failed) => ({ error: failed }));
+      const total = await measure(bucket.id, entry.key, signal).catch((failed) => ({
+        error: failed,
+      }));
       if (signal.aborted) return;
       observer.disconnect();
       setTotal(total);
@@ -41,7 +43,8 @@ export function FolderSize({ bucket, entry }) {
     const observer = new IntersectionObserver((changes) => {
       controller?.abort();
       const { signal } = (controller = new AbortController());
-      if (changes.at(-1).isIntersecting) lastCount = lastCount.then(() => signal.aborted || count(signal));
+      if (changes.at(-1).isIntersecting)
+        lastCount = lastCount.then(() => signal.aborted || count(signal));
     });
     observer.observe(element.current);
     return () => {

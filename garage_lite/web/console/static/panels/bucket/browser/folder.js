@@ -53,7 +53,8 @@ export function useFolder(bucket, folder, { search = "", sort = "name", descendi
   const view = JSON.stringify([bucket, folder, search, sort, descending]);
   const [state, setState] = useState({});
   const running = useRef(null);
-  const now = state.view === view ? state : { view, shown: PAGE, keysMax: search ? SEARCH_KEYS : Infinity };
+  const now =
+    state.view === view ? state : { view, shown: PAGE, keysMax: search ? SEARCH_KEYS : Infinity };
   const latest = useRef(now);
   latest.current = now;
 
@@ -65,11 +66,24 @@ export function useFolder(bucket, folder, { search = "", sort = "name", descendi
     const update = (values) => signal.aborted || setState((before) => ({ ...before, ...values }));
     // A list that is being reloaded stays on the page until the new one is complete.
     const report = (partial) => update(start.entries ? { read: partial.read } : partial);
-    const query = { folder, sort, search: search || undefined, descending: descending ? 1 : undefined };
+    const query = {
+      folder,
+      sort,
+      search: search || undefined,
+      descending: descending ? 1 : undefined,
+    };
     setState({ ...start, read: 0 });
     try {
       let result = { entries: earlier };
-      do result = await readOnce(`/api/objects/${bucket}/sorted`, query, result.entries, start.keysMax, signal, report);
+      do
+        result = await readOnce(
+          `/api/objects/${bucket}/sorted`,
+          query,
+          result.entries,
+          start.keysMax,
+          signal,
+          report,
+        );
       while (result.entries.length < Math.min(start.shown, result.total));
       update({ ...result, reading: false });
     } catch (error) {
@@ -89,7 +103,8 @@ export function useFolder(bucket, folder, { search = "", sort = "name", descendi
 
   const more = () => {
     const shown = now.shown + PAGE;
-    if (now.entries.length >= Math.min(shown, now.total)) setState((before) => ({ ...before, shown }));
+    if (now.entries.length >= Math.min(shown, now.total))
+      setState((before) => ({ ...before, shown }));
     else load(now.entries, { shown });
   };
   return {

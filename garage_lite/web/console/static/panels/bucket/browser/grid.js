@@ -23,16 +23,26 @@ const costOf = ({ entry, isWhole }) => (isWhole ? entry.size : HEAD_BYTES);
 /** Loads the thumbnails that are in view, a few at a time and within the budget. */
 class Thumbnails {
   constructor(bucket, setWaitingBytes) {
-    Object.assign(this, { bucket, setWaitingBytes, spent: 0, allowed: FIRST_BUDGET_BYTES, running: 0, showsHeic: null });
+    Object.assign(this, {
+      bucket,
+      setWaitingBytes,
+      spent: 0,
+      allowed: FIRST_BUDGET_BYTES,
+      running: 0,
+      showsHeic: null,
+    });
     this.jobs = new Map();
     this.visible = new Set();
-    this.observer = new IntersectionObserver((changes) => {
-      for (const { target, isIntersecting } of changes) {
-        if (isIntersecting && this.jobs.has(target)) this.visible.add(target);
-        else this.visible.delete(target);
-      }
-      this.startNext();
-    }, { rootMargin: "200px" });
+    this.observer = new IntersectionObserver(
+      (changes) => {
+        for (const { target, isIntersecting } of changes) {
+          if (isIntersecting && this.jobs.has(target)) this.visible.add(target);
+          else this.visible.delete(target);
+        }
+        this.startNext();
+      },
+      { rootMargin: "200px" },
+    );
   }
 
   /** Draw `entry` on `canvas` once that is in view, then call `done`. Returns a function that cancels. */
@@ -63,7 +73,8 @@ class Thumbnails {
 
   /** Start the cheapest jobs first, so that whole images get only the budget that previews leave. */
   startNext() {
-    const waiting = [...this.visible].map((canvas) => [canvas, this.jobs.get(canvas)])
+    const waiting = [...this.visible]
+      .map((canvas) => [canvas, this.jobs.get(canvas)])
       .filter(([, { entry }]) => !isHeic(entry.key) || this.showsHeic !== false)
       .sort(([, a], [, b]) => costOf(a) - costOf(b));
     let waitingBytes = 0;
@@ -80,23 +91,31 @@ class Thumbnails {
     this.spent += costOf(job);
     this.running += 1;
     // An image that cannot be loaded keeps its icon. Its preview says why.
-    this.load(canvas, job).catch(() => {}).then(() => {
-      this.running -= 1;
-      this.startNext();
-    });
+    this.load(canvas, job)
+      .catch(() => {})
+      .then(() => {
+        this.running -= 1;
+        this.startNext();
+      });
   }
 
   async load(canvas, job) {
     const { entry, signal, isWhole } = job;
-    const response = await fetch(contentOf(this.bucket, entry.key, "media"), { headers: { Range: `bytes=0-${costOf(job) - 1}` }, signal });
+    const response = await fetch(contentOf(this.bucket, entry.key, "media"), {
+      headers: { Range: `bytes=0-${costOf(job) - 1}` },
+      signal,
+    });
     if (!response.ok) return;
-    const source = isWhole ? { blob: await response.blob() } : embeddedPreview(await response.arrayBuffer());
-    const image = source && await createImageBitmap(source.blob).catch(() => null);
+    const source = isWhole
+      ? { blob: await response.blob() }
+      : embeddedPreview(await response.arrayBuffer());
+    const image = source && (await createImageBitmap(source.blob).catch(() => null));
     if (isHeic(entry.key)) this.showsHeic ||= Boolean(image);
     if (image) {
       this.draw(canvas, image, source.matrix);
       job.done();
-    } else if (!isWhole && entry.size <= IMAGE_BYTES && !signal.aborted) this.watch(canvas, { ...job, isWhole: true });
+    } else if (!isWhole && entry.size <= IMAGE_BYTES && !signal.aborted)
+      this.watch(canvas, { ...job, isWhole: true });
   }
 
   draw(canvas, image, matrix = [1, 0, 0, 1]) {
@@ -105,28 +124,49 @@ class Thumbnails {
     const context = canvas.getContext("2d");
     context.imageSmoothingQuality = "high";
     context.setTransform(...matrix, PIXELS / 2, PIXELS / 2);
-    context.drawImage(image, (image.width - side) / 2, (image.height - side) / 2, side, side, -PIXELS / 2, -PIXELS / 2, PIXELS, PIXELS);
+    context.drawImage(
+      image,
+      (image.width - side) / 2,
+      (image.height - side) / 2,
+      side,
+      side,
+      -PIXELS / 2,
+      -PIXELS / 2,
+      PIXELS,
+      PIXELS,
+    );
     image.close();
   }
 }
 
 export function Grid({ entries, ...shared }) {
   const [waitingBytes, setWaitingBytes] = useState(0);
-  const thumbnails = useMemo(() => new Thumbnails(shared.bucket.id, setWaitingBytes), [shared.bucket.id]);
+  const thumbnails = useMemo(
+    () => new Thumbnails(shared.bucket.id, setWaitingBytes),
+    [shared.bucket.id],
+  );
   const resume = html`<button class="button small" onClick=${() => thumbnails.resume()}>${t("browser.load_thumbnails")}</button>`;
   return html`<div class="stack">
-    <ul class="tiles">${entries.map((entry) => html`<li key=${entry.key}>
+    <ul class="tiles">${entries.map(
+      (entry) => html`<li key=${entry.key}>
       <${EntryLink} entry=${entry} ...${shared}>
         <${Thumbnail} key=${`${entry.size} ${entry.modified}`} entry=${entry} thumbnails=${thumbnails} /><//>
-      <${SelectBox} entry=${entry} ...${shared} /><${ActionsButton} entry=${entry} ...${shared} /></li>`)}</ul>
+      <${SelectBox} entry=${entry} ...${shared} /><${ActionsButton} entry=${entry} ...${shared} /></li>`,
+    )}</ul>
     ${waitingBytes > 0 && html`<div class="tiles-paused"><${Notice} action=${resume}>${t("browser.thumbnails_paused", { size: bytes(waitingBytes) })}<//></div>`}</div>`;
 }
 
 function Thumbnail({ entry, thumbnails }) {
   const canvas = useRef(null);
   const [drawn, setDrawn] = useState(false);
-  const wanted = kindOf(entry.key) === "img" && entry.size > 0 && (entry.size <= IMAGE_BYTES || mayHavePreview(entry));
-  useEffect(() => (wanted ? thumbnails.add(canvas.current, entry, () => setDrawn(true)) : undefined), []);
+  const wanted =
+    kindOf(entry.key) === "img" &&
+    entry.size > 0 &&
+    (entry.size <= IMAGE_BYTES || mayHavePreview(entry));
+  useEffect(
+    () => (wanted ? thumbnails.add(canvas.current, entry, () => setDrawn(true)) : undefined),
+    [],
+  );
   return html`<div class="thumbnail ${drawn ? "drawn" : ""}"><${Icon} name=${iconOf(entry.key)} />
     ${wanted && html`<canvas ref=${canvas} width="1" height="1" aria-hidden="true"></canvas>`}</div>`;
 }

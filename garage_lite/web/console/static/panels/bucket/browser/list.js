@@ -7,7 +7,8 @@ import { kindOf } from "./content.js";
 import { FolderSize } from "./folder-size.js";
 import { isFolder } from "./folder.js";
 
-export const iconOf = (key) => (isFolder(key) ? "folder" : kindOf(key) === "img" ? "image" : "file");
+export const iconOf = (key) =>
+  isFolder(key) ? "folder" : kindOf(key) === "img" ? "image" : "file";
 
 /** Return the name to show. A search result also has the path of its subfolder. */
 export const labelOf = (key, at) => sanitizeName(key.slice(at.length).replace(/\/$/, "")) || "/";
@@ -48,11 +49,13 @@ export function List({ entries, order, setOrder, ...shared }) {
       <thead><tr><td class="box-cell"><input type="checkbox" class="box" aria-label=${t("files.choose_all")} checked=${all}
           onChange=${() => setChosen(new Set(all ? [] : entries.map(({ key }) => key)))} /></td>
         ${heading("name")}${heading("size", "number")}${heading("modified", "wide-only")}<td></td></tr></thead>
-      <tbody>${entries.map((entry) => html`<tr key=${entry.key}>
+      <tbody>${entries.map(
+        (entry) => html`<tr key=${entry.key}>
         <td class="box-cell"><${SelectBox} entry=${entry} ...${shared} /></td>
         <td class="name-cell"><${EntryLink} entry=${entry} ...${shared}><${Icon} name=${iconOf(entry.key)} /><//></td>
         <td class="number">${isFolder(entry.key) ? html`<${FolderSize} bucket=${shared.bucket} entry=${entry} />` : bytes(entry.size)}</td>
         <td class="wide-only soft date-cell">${!isFolder(entry.key) && dateTime(entry.modified)}</td>
-        <td class="actions-cell"><${ActionsButton} entry=${entry} ...${shared} /></td></tr>`)}
+        <td class="actions-cell"><${ActionsButton} entry=${entry} ...${shared} /></td></tr>`,
+      )}
       </tbody></table></div>`;
 }

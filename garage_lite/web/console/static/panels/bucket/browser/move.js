@@ -19,7 +19,10 @@ function* foldersAbove(key) {
 
 /** Check a typed path, and return it without spaces around its parts and without outer slashes. */
 function typedPath(text) {
-  const parts = text.split("/").map((part) => part.trim()).filter(Boolean);
+  const parts = text
+    .split("/")
+    .map((part) => part.trim())
+    .filter(Boolean);
   if (parts.some((part) => part === "." || part === "..")) throw new Error(t("browser.dots"));
   return parts.join("/");
 }
@@ -27,13 +30,16 @@ function typedPath(text) {
 /** Return the {from, to} of each key, files first. Throws if one could overwrite another. */
 function plan(keys, folder, name, isSameBucket) {
   const selected = new Set(keys);
-  const sources = keys.filter((key) => ![...foldersAbove(key)].some((above) => selected.has(above)));
+  const sources = keys.filter(
+    (key) => ![...foldersAbove(key)].some((above) => selected.has(above)),
+  );
   const items = sources.map((from) => ({ from, to: folder + (name ?? baseName(from)) }));
   const targets = new Set(items.map(({ to }) => to));
   for (const { from, to } of isSameBucket ? items : []) {
     if (from === to) throw new Error(t("browser.same_place"));
     if (isFolder(from) && to.startsWith(from)) throw new Error(t("browser.into_itself"));
-    if ([from, ...foldersAbove(from)].some((key) => key !== to && targets.has(key))) throw new Error(t("browser.overlapping"));
+    if ([from, ...foldersAbove(from)].some((key) => key !== to && targets.has(key)))
+      throw new Error(t("browser.overlapping"));
   }
   if (targets.size < items.length) throw new Error(t("browser.overlapping"));
   return items.sort((a, b) => isFolder(a.from) - isFolder(b.from));
@@ -42,8 +48,10 @@ function plan(keys, folder, name, isSameBucket) {
 /** Send the batches and add their results to `done`, until all are sent or `proceed()` is false. */
 async function sendBatches(path, fields, items, done, proceed) {
   let after;
-  for (let at = 0; at < items.length && proceed(); ) {
-    const next = isFolder(items[at].from) ? [items[at]] : items.slice(at, at + FILES).filter(({ from }) => !isFolder(from));
+  for (let at = 0; at < items.length && proceed();) {
+    const next = isFolder(items[at].from)
+      ? [items[at]]
+      : items.slice(at, at + FILES).filter(({ from }) => !isFolder(from));
     const batch = await request(path, { body: { ...fields, items: next, after } });
     at += batch.finished;
     after = batch.after;
@@ -59,7 +67,10 @@ async function sendBatches(path, fields, items, done, proceed) {
 
 /** `mode` is "rename", "move" or "copy". */
 export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
-  const [place, setPlace] = useState({ bucket: bucket.id, folder: mode === "rename" ? parentOf(keys[0]) : at });
+  const [place, setPlace] = useState({
+    bucket: bucket.id,
+    folder: mode === "rename" ? parentOf(keys[0]) : at,
+  });
   const [error, setError] = useState(null);
   const [merging, setMerging] = useState(null);
   const [done, setDone] = useState(null);
@@ -80,7 +91,12 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
       if (name.includes("/")) throw new Error(t("browser.name_slash"));
       if (isFolder(single)) name += "/";
     }
-    return plan(keys, place.folder + (subfolder && `${subfolder}/`), name, place.bucket === bucket.id);
+    return plan(
+      keys,
+      place.folder + (subfolder && `${subfolder}/`),
+      name,
+      place.bucket === bucket.id,
+    );
   };
   /** Ask once before a renamed folder is merged into another one. */
   const needsConsent = async ([{ to }]) => {
@@ -97,17 +113,28 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
       return !stopped.current;
     };
     try {
-      await sendBatches(`/api/objects/${bucket.id}/${verb}`, { bucket: place.bucket, replace }, items, sum, proceed);
+      await sendBatches(
+        `/api/objects/${bucket.id}/${verb}`,
+        { bucket: place.bucket, replace },
+        items,
+        sum,
+        proceed,
+      );
     } finally {
       // Return to the form if nothing has changed, so that the user can correct it.
       setDone(sum.files || sum.failed > 1 || (sum.failed && !single) ? sum : null);
       changed(sum.files > 0 || !sum.failed);
     }
     if (sum.complete && !sum.failed) {
-      toast(mode === "rename" ? t("browser.renamed") : t(`browser.${verb}_done`, { n: sum.files, size: bytes(sum.bytes) }));
+      toast(
+        mode === "rename"
+          ? t("browser.renamed")
+          : t(`browser.${verb}_done`, { n: sum.files, size: bytes(sum.bytes) }),
+      );
       if (!closed.current) close();
     } else if (closed.current) toast(t("browser.closed_early"), "bad");
-    else if (!sum.files && sum.failed === 1 && single) throw new Error(problemText(sum.problems[0]));
+    else if (!sum.files && sum.failed === 1 && single)
+      throw new Error(problemText(sum.problems[0]));
   };
   const submit = async (event) => {
     event.preventDefault();
@@ -125,7 +152,9 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
     setBusy(false);
   };
 
-  const title = single ? t(`browser.${mode}_one`, { name: sanitizeName(oldName) }) : t(`browser.${mode}_many`, { n: keys.length });
+  const title = single
+    ? t(`browser.${mode}_one`, { name: sanitizeName(oldName) })
+    : t(`browser.${mode}_many`, { n: keys.length });
   return html`<${Dialog} title=${title} close=${close}>
     <form class="stack" hidden=${Boolean(done)} onSubmit=${submit}>
       ${mode !== "rename" && html`<${Destination} bucket=${bucket} place=${place} setPlace=${setPlace} />`}
@@ -163,9 +192,14 @@ function Progress({ done, verb, busy, error, stop, close }) {
   return html`<p role="status">${summary}</p>
     <${ErrorNotice} error=${error} />
     ${!done.complete && html`<${Notice} kind="warn">${t("browser.incomplete")}<//>`}
-    ${done.failed > 0 && html`<${Notice} kind="warn">${t(`browser.${verb}_failed`, { n: done.failed })}<//>
-      <ul class="names">${done.problems.map((problem) => html`<li key=${problem.key}><div>
-        <strong>${sanitizeName(problem.key)}</strong><p class="soft">${problemText(problem)}</p></div></li>`)}</ul>`}
+    ${
+      done.failed > 0 &&
+      html`<${Notice} kind="warn">${t(`browser.${verb}_failed`, { n: done.failed })}<//>
+      <ul class="names">${done.problems.map(
+        (problem) => html`<li key=${problem.key}><div>
+        <strong>${sanitizeName(problem.key)}</strong><p class="soft">${problemText(problem)}</p></div></li>`,
+      )}</ul>`
+    }
     ${done.failed > done.problems.length && html`<p class="soft">${t("uploads.more", { n: done.failed - done.problems.length })}</p>`}
     <div class="actions"><button class="button primary" onClick=${close}>${t("close")}</button></div>`;
 }

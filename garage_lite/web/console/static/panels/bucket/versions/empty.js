@@ -24,7 +24,12 @@ function EmptyDialog({ bucket, reload, close }) {
   const [error, setError] = useState(null);
   const stopped = useRef(false);
   const sizeBefore = useRef(bucket.bytes);
-  useEffect(() => () => { stopped.current = true; }, []);
+  useEffect(
+    () => () => {
+      stopped.current = true;
+    },
+    [],
+  );
   const run = async (total) => {
     setError(null);
     stopped.current = false;
@@ -32,8 +37,15 @@ function EmptyDialog({ bucket, reload, close }) {
       do {
         setReport({ ...total, running: true });
         const part = await change("EmptyBucket", { bucketId: bucket.id, after: total.next });
-        const sums = Object.fromEntries(Object.keys(COUNTS).map((each) => [each, total[each] + part[each]]));
-        total = { ...part, ...sums, finished: !part.next, keptExamples: [...total.keptExamples, ...part.keptExamples].slice(0, EXAMPLES_MAX) };
+        const sums = Object.fromEntries(
+          Object.keys(COUNTS).map((each) => [each, total[each] + part[each]]),
+        );
+        total = {
+          ...part,
+          ...sums,
+          finished: !part.next,
+          keptExamples: [...total.keptExamples, ...part.keptExamples].slice(0, EXAMPLES_MAX),
+        };
       } while (total.next && !stopped.current);
     } catch (failed) {
       setError(failed);
@@ -43,24 +55,33 @@ function EmptyDialog({ bucket, reload, close }) {
   };
   const submit = (event) => {
     event.preventDefault();
-    if (isNameOf(bucket, new FormData(event.target).get("again"))) run({ ...COUNTS, keptExamples: [] });
+    if (isNameOf(bucket, new FormData(event.target).get("again")))
+      run({ ...COUNTS, keptExamples: [] });
     else setError(new Error(t("remove.other_name")));
   };
   return html`
-    <${Dialog} title=${t("emptying.sure", { name })} close=${close}>${report ? html`
+    <${Dialog} title=${t("emptying.sure", { name })} close=${close}>${
+      report
+        ? html`
       <${Report} report=${report} size=${sizeBefore.current} />
       <${ErrorNotice} error=${error} />
-      <div class="actions">${report.running
-        ? html`<button key="stop" class="button" onClick=${() => { stopped.current = true; }}>${t("emptying.stop")}</button>`
-        : html`${!report.finished && html`<button class="button danger" onClick=${() => run(report)}>${t("emptying.resume")}</button>`}
-          <button class="button" onClick=${close}>${t("close")}</button>`}</div>` : html`
+      <div class="actions">${
+        report.running
+          ? html`<button key="stop" class="button" onClick=${() => {
+              stopped.current = true;
+            }}>${t("emptying.stop")}</button>`
+          : html`${!report.finished && html`<button class="button danger" onClick=${() => run(report)}>${t("emptying.resume")}</button>`}
+          <button class="button" onClick=${close}>${t("close")}</button>`
+      }</div>`
+        : html`
       <form class="stack" onSubmit=${submit}>
         <p>${t("emptying.warning", { size: bytes(bucket.bytes + bucket.unfinishedMultipartUploadBytes) })}</p>
         ${bucket.objectLock && html`<${Notice}>${t("emptying.locks")}<//>`}
         <${Field} label=${t("remove.type", { name })} name="again" required autofocus autocomplete="off" autocapitalize="none" />
         <${ErrorNotice} error=${error} />
         <div class="actions"><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-          <button class="button primary danger">${t("emptying.confirm")}</button></div></form>`}
+          <button class="button primary danger">${t("emptying.confirm")}</button></div></form>`
+    }
     <//>`;
 }
 
@@ -68,7 +89,10 @@ function outcomeOf({ running, finished, empty, kept, keptBytes }) {
   if (running) return ["", t("emptying.running")];
   if (!finished) return ["warn", t("emptying.stopped")];
   if (empty) return ["good", t("emptying.done")];
-  return ["warn", kept ? t("emptying.kept", { n: kept, size: bytes(keptBytes) }) : t("emptying.written")];
+  return [
+    "warn",
+    kept ? t("emptying.kept", { n: kept, size: bytes(keptBytes) }) : t("emptying.written"),
+  ];
 }
 
 function Report({ report, size }) {
@@ -79,7 +103,12 @@ function Report({ report, size }) {
     <dl class="facts"><dt>${t("emptying.versions")}</dt><dd>${number(report.versions)} (${bytes(report.bytes)})</dd>
       <dt>${t("emptying.markers")}</dt><dd>${number(report.deleteMarkers)}</dd>
       <dt>${t("emptying.uploads")}</dt><dd>${number(report.uploads)}</dd></dl>
-    ${report.kept > 0 && html`<ul class="names">${report.keptExamples.map(({ key, versionId, reason }) => html`
-      <li key="${key} ${versionId}"><div><strong>${sanitizeName(key)}</strong><p class="soft small-text">${serverText(reason)}</p></div></li>`)}</ul>`}
+    ${
+      report.kept > 0 &&
+      html`<ul class="names">${report.keptExamples.map(
+        ({ key, versionId, reason }) => html`
+      <li key="${key} ${versionId}"><div><strong>${sanitizeName(key)}</strong><p class="soft small-text">${serverText(reason)}</p></div></li>`,
+      )}</ul>`
+    }
     ${report.kept > EXAMPLES_MAX && html`<p class="soft">${t("uploads.more", { n: report.kept - EXAMPLES_MAX })}</p>`}`;
 }

@@ -7,13 +7,17 @@ import { bytes, locale, sanitizeName, t } from "../../../texts.js";
 import { mayWrite } from "../../../user.js";
 import { html, useState } from "../../../view.js";
 
-const withSeconds = (when) => new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "medium" });
+const withSeconds = (when) =>
+  new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "medium" });
 
 /** `name` is the file's key. `changed()` is called after each restore or deletion. */
 export function HistoryDialog({ bucket, name, close, changed }) {
   const path = `/api/objects/${bucket.id}`;
   const [after, setAfter] = useState(null);
-  const result = useQuery(() => request(`${path}/versions`, { query: { key: name, after } }), [name, after]);
+  const result = useQuery(
+    () => request(`${path}/versions`, { query: { key: name, after } }),
+    [name, after],
+  );
   const [doomed, setDoomed] = useState(null);
   const [outcome, setOutcome] = useState({});
   const act = async (action, { key, version, modified }, done) => {
@@ -29,10 +33,19 @@ export function HistoryDialog({ bucket, name, close, changed }) {
     await result.reload();
   };
   const actions = (one) => html`<div class="row">
-    ${!one.marker && html`<a class="button small quiet" download=${name.split("/").pop()}
-      href="${path}/content?${new URLSearchParams({ key: name, version: one.version })}">${t("download")}</a>`}
-    ${!one.marker && !one.latest && mayWrite(bucket, name) && bucket.versioning === "Enabled" && html`<${AsyncButton} class="button small"
-      run=${() => act("restore", one, t("versions.copied"))}>${t("versions.restore")}<//>`}
+    ${
+      !one.marker &&
+      html`<a class="button small quiet" download=${name.split("/").pop()}
+      href="${path}/content?${new URLSearchParams({ key: name, version: one.version })}">${t("download")}</a>`
+    }
+    ${
+      !one.marker &&
+      !one.latest &&
+      mayWrite(bucket, name) &&
+      bucket.versioning === "Enabled" &&
+      html`<${AsyncButton} class="button small"
+      run=${() => act("restore", one, t("versions.copied"))}>${t("versions.restore")}<//>`
+    }
     <button class="button small quiet danger" disabled=${!mayWrite(bucket, name)} onClick=${() => setDoomed(one.version)}>${t("delete")}</button></div>`;
   const confirmation = (one) => html`<div class="stack tight">
     <p role="alert">${t(one.marker ? "versions.sure_marker" : "versions.sure")} ${one.latest && t("versions.sure_latest")}</p>
@@ -44,10 +57,15 @@ export function HistoryDialog({ bucket, name, close, changed }) {
       ${bucket.versioning === "Suspended" && html`<${Notice}>${t("rewind.suspended")}<//>`}
       ${outcome.done && html`<${Notice} kind="good">${outcome.done}<//>`}
       <${ErrorNotice} error=${outcome.error} />
-      <${QueryResult} result=${result}>${({ versions }) => versions.length ? html`<ul class="names versions">${versions.map((one) => html`
+      <${QueryResult} result=${result}>${({ versions }) =>
+        versions.length
+          ? html`<ul class="names versions">${versions.map(
+              (one) => html`
         <li key=${one.version}><div><strong>${withSeconds(one.modified)}</strong> ${one.latest && html`<${Tag} kind="good">${t("versions.current")}<//>`}
             <p class="soft small-text">${one.marker ? t("versions.marker") : bytes(one.size)}</p></div>
-          ${doomed === one.version ? confirmation(one) : actions(one)}</li>`)}</ul>` : html`<p>${t(after ? "versions.no_older" : "versions.none")}</p>`}<//>
+          ${doomed === one.version ? confirmation(one) : actions(one)}</li>`,
+            )}</ul>`
+          : html`<p>${t(after ? "versions.no_older" : "versions.none")}</p>`}<//>
       <div class="actions">
         ${after && html`<button class="button" onClick=${() => setAfter(null)}>${t("versions.newest")}</button>`}
         ${result.data?.next && html`<button class="button" onClick=${() => setAfter(result.data.next)}>${t("versions.older")}</button>`}

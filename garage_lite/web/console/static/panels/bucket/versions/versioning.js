@@ -16,7 +16,9 @@ export function Versioning({ bucket, reload }) {
   const set = async (enabled) => {
     setWanted(enabled);
     setError(null);
-    await change("SetBucketVersioning", { bucketId: bucket.id, enabled }).catch((failed) => setError({ failed, enabled }));
+    await change("SetBucketVersioning", { bucketId: bucket.id, enabled }).catch((failed) =>
+      setError({ failed, enabled }),
+    );
     await reload();
     setWanted(null);
   };
@@ -38,9 +40,17 @@ function Usage({ bucket }) {
     const requestId = ++latestRequest.current;
     try {
       for (let left = REQUESTS_MAX; left > 0; left -= 1) {
-        const part = await read("GetBucketVersionUsage", { bucketId: bucket.id, after: total.next });
+        const part = await read("GetBucketVersionUsage", {
+          bucketId: bucket.id,
+          after: total.next,
+        });
         if (requestId !== latestRequest.current) return;
-        total = { ...Object.fromEntries(Object.keys(NOTHING).map((name) => [name, total[name] + part[name]])), next: part.next };
+        total = {
+          ...Object.fromEntries(
+            Object.keys(NOTHING).map((name) => [name, total[name] + part[name]]),
+          ),
+          next: part.next,
+        };
         setState({ ...total, busy: Boolean(part.next) && left > 1 });
         if (!part.next) return;
       }
@@ -48,23 +58,33 @@ function Usage({ bucket }) {
       if (requestId === latestRequest.current) setState({ ...total, error });
     }
   };
-  useEffect(() => () => { latestRequest.current += 1; }, []);
+  useEffect(
+    () => () => {
+      latestRequest.current += 1;
+    },
+    [],
+  );
   // A count that has not reached the end is not restarted, or a busy bucket's would never finish.
   useEffect(() => {
     if (!state.next || !bucket.bytes) count(NOTHING);
   }, [bucket.bytes]);
   const values = { n: state.oldVersions, size: bytes(state.oldBytes) };
-  if (state.error) return html`<${ErrorNotice} error=${state.error} reload=${() => count(state)} />`;
+  if (state.error)
+    return html`<${ErrorNotice} error=${state.error} reload=${() => count(state)} />`;
   if (state.busy) return html`<p class="soft">${t("versions.counting", values)}</p>`;
-  if (!state.next) return html`<p>${state.oldVersions ? t("versions.usage", values) : t("versions.no_usage")}</p>`;
+  if (!state.next)
+    return html`<p>${state.oldVersions ? t("versions.usage", values) : t("versions.no_usage")}</p>`;
   return html`<div class="spread"><p class="grow">${t("versions.partial_usage", values)}</p>
     <button class="button small" onClick=${() => count(state)}>${t("versions.count_on")}</button></div>`;
 }
 
 function Expiry({ bucket, reload }) {
   const [adding, setAdding] = useState(false);
-  const rules = (bucket.lifecycleRules ?? []).filter((rule) => rule.Status === "Enabled" && rule.NoncurrentVersionExpiration);
-  const describe = ({ Filter, NoncurrentVersionExpiration }) => describeRule({ Filter, NoncurrentVersionExpiration });
+  const rules = (bucket.lifecycleRules ?? []).filter(
+    (rule) => rule.Status === "Enabled" && rule.NoncurrentVersionExpiration,
+  );
+  const describe = ({ Filter, NoncurrentVersionExpiration }) =>
+    describeRule({ Filter, NoncurrentVersionExpiration });
   return html`
     ${rules.length ? rules.map((rule) => html`<p key=${rule.ID}>${t("versions.rule", { rule: describe(rule) })}</p>`) : html`<p>${t("versions.no_rule")}</p>`}
     <div class="actions"><a class="button" href=${to("buckets", bucket.id, "deleted")}>${t("versions.show_deleted")}</a>
