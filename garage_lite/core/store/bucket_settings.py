@@ -47,6 +47,15 @@ class AdminUse(Enum):
     """UpdateBucket also changes it."""
 
 
+class ShownTo(Enum):
+    """Who sees a setting among the details of a bucket."""
+
+    ADMINISTRATORS = auto()
+    MANAGERS = auto()
+    """Also the members who may change the bucket's website."""
+    MEMBERS = auto()
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class BucketSetting:
     """One setting. Its value is None while it is not set."""
@@ -65,6 +74,9 @@ class BucketSetting:
     to_json: Callable[[Any], Any] = lambda value: value
     """Also called with None."""
     from_stored: Callable[[Any], Any] = lambda stored: stored
+    shown_to: ShownTo = ShownTo.ADMINISTRATORS
+    member_action: str | None = None
+    """The policy action with which a member may change it in UpdateBucket, if any."""
 
     def register(self, bucket: Bucket) -> Lww[Any]:
         """Return the value, and the time of its last change."""
@@ -113,6 +125,7 @@ VERSIONING: Final = BucketSetting(
     admin=AdminUse.NONE,
     to_json=lambda state: Versioning(state or 0).name.lower(),
     from_stored=lambda state: int(state) or None,
+    shown_to=ShownTo.MEMBERS,
 )
 ENCRYPTION: Final = BucketSetting(
     name=sse_s3.DOCUMENT,
@@ -122,6 +135,7 @@ ENCRYPTION: Final = BucketSetting(
     json_name="encryption",
     admin=AdminUse.SHOW,
     to_json=lambda document: document and sse_s3.ALGORITHM,
+    shown_to=ShownTo.MEMBERS,
 )
 WEBSITE: Final = BucketSetting(
     name="website",
@@ -131,6 +145,8 @@ WEBSITE: Final = BucketSetting(
     json_name="websiteConfig",
     admin=AdminUse.UPDATE,
     to_json=lambda document: document and setting_json.website_json(document),
+    shown_to=ShownTo.MANAGERS,
+    member_action="s3:PutBucketWebsite",
 )
 WEBSITE_CACHE: Final = BucketSetting(
     name=website.CACHE_SECONDS,
@@ -139,6 +155,8 @@ WEBSITE_CACHE: Final = BucketSetting(
     check=website.check_cache_seconds,
     json_name="websiteCacheSeconds",
     admin=AdminUse.UPDATE,
+    shown_to=ShownTo.MANAGERS,
+    member_action="s3:PutBucketWebsite",
 )
 QUOTAS: Final = BucketSetting(
     name="quotas",
@@ -148,6 +166,7 @@ QUOTAS: Final = BucketSetting(
     json_name="quotas",
     admin=AdminUse.UPDATE,
     to_json=lambda pair: dict(zip(("maxSize", "maxObjects"), pair or (None, None), strict=True)),
+    shown_to=ShownTo.MEMBERS,
 )
 CORS: Final = BucketSetting(
     name="cors",
@@ -157,6 +176,8 @@ CORS: Final = BucketSetting(
     json_name="corsRules",
     admin=AdminUse.UPDATE,
     to_json=lambda document: document and setting_json.cors_json(document),
+    shown_to=ShownTo.MANAGERS,
+    member_action="s3:PutBucketCORS",
 )
 LIFECYCLE: Final = BucketSetting(
     name="lifecycle",
@@ -166,6 +187,8 @@ LIFECYCLE: Final = BucketSetting(
     json_name="lifecycleRules",
     admin=AdminUse.UPDATE,
     to_json=lambda document: document and setting_json.lifecycle_json(document),
+    shown_to=ShownTo.MANAGERS,
+    member_action="s3:PutLifecycleConfiguration",
 )
 TAGS: Final = BucketSetting(
     name="tags",
@@ -201,6 +224,7 @@ PUBLIC_ACCESS_BLOCK: Final = BucketSetting(
     check=None,
     json_name="publicAccessBlock",
     admin=AdminUse.SHOW,
+    shown_to=ShownTo.MANAGERS,
 )
 OWNERSHIP: Final = BucketSetting(
     name=access.OWNERSHIP,
@@ -217,6 +241,7 @@ OBJECT_LOCK: Final = BucketSetting(
     check=lock.retention_in,
     json_name="objectLock",
     admin=AdminUse.NONE,
+    shown_to=ShownTo.MEMBERS,
 )
 MAX_RETENTION: Final = BucketSetting(
     name=vault.MAX_RETENTION,

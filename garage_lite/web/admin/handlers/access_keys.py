@@ -24,6 +24,7 @@ from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
+from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 LIST_MAX: Final = 10_000
@@ -60,7 +61,7 @@ async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@reads("ListKeysInfo", "offset", "limit")
+@reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
 async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
     return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
 
@@ -73,7 +74,13 @@ def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
-@reads("GetKeyInfo", "id", "search", "showSecretKey")
+@reads(
+    "GetKeyInfo",
+    "id",
+    "search",
+    "showSecretKey",
+    members=MemberRule(Scope.KEY, ("id", "showSecretKey")),
+)
 async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, search = fields.optional_text("id"), fields.optional_text("search")
     show_secret = fields.query_flag("showSecretKey")
@@ -84,7 +91,7 @@ async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, key, show_secret=show_secret)
 
 
-@changes("CreateKey", password=False)
+@changes("CreateKey", password=False, members=MemberRule(Scope.NEW_KEY))
 async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     identity = await _read_identity(context, fields)
@@ -114,7 +121,12 @@ async def import_key(context: AdminContext, fields: AdminFields) -> Any:
 
 
 @changes(
-    "UpdateKey", "id", password=False, audit_id="accessKeyId", audit_variant=only_field("name")
+    "UpdateKey",
+    "id",
+    password=False,
+    audit_id="accessKeyId",
+    audit_variant=only_field("name"),
+    members=MemberRule(Scope.KEY, ("id", "body")),
 )
 async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
@@ -136,7 +148,14 @@ async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     return key_json(context, existing_key(context, key.id))
 
 
-@changes("DeleteKey", "id", body=Body.NONE, password=False, audit_id="accessKeyId")
+@changes(
+    "DeleteKey",
+    "id",
+    body=Body.NONE,
+    password=False,
+    audit_id="accessKeyId",
+    members=MemberRule(Scope.KEY, ("id",), when_full=True),
+)
 async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("id"))
     fields.end()

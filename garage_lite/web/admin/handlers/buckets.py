@@ -36,13 +36,14 @@ from garage_lite.web.admin.handlers.bucket_config import (
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_id
+from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
 MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
-@reads("ListBuckets", "offset", "limit")
+@reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     return [
         {
@@ -57,7 +58,7 @@ async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@reads("ListBucketsInfo", "offset", "limit")
+@reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
     shown = []
     for bucket in _page(context, fields, INFO_LIST_MAX):
@@ -75,7 +76,7 @@ def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> lis
     return list(islice(found, limit_default if limit is None else limit))
 
 
-@reads("GetBucketInfo", "id", "globalAlias", "search")
+@reads("GetBucketInfo", "id", "globalAlias", "search", members=MemberRule(Scope.BUCKET, ("id",)))
 async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
@@ -112,7 +113,7 @@ async def _identities_json(context: AdminContext, bucket: Bucket) -> dict[str, A
     return shown
 
 
-@changes("CreateBucket", password=False)
+@changes("CreateBucket", password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",)))
 async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
@@ -134,6 +135,7 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     password=False,
     audit_id="bucketId",
     audit_variant=only_field(*UPDATED_MEMBERS.values()),
+    members=MemberRule(Scope.BUCKET_SETTINGS),
 )
 async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
@@ -146,7 +148,14 @@ async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("DeleteBucket", "id", body=Body.NONE, password=False, audit_id="bucketId")
+@changes(
+    "DeleteBucket",
+    "id",
+    body=Body.NONE,
+    password=False,
+    audit_id="bucketId",
+    members=MemberRule(Scope.BUCKET, actions=("s3:DeleteBucket",), when_full=True),
+)
 async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("id"))
     fields.end()
@@ -190,7 +199,11 @@ def _permission_change(
     return bucket.id, existing_key(context, key_id).id, permissions
 
 
-@changes("AddBucketAlias", password=False)
+@changes(
+    "AddBucketAlias",
+    password=False,
+    members=MemberRule(Scope.NEW_ALIAS, ("bucketId", "globalAlias"), owner=True, renames=True),
+)
 async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:
@@ -200,7 +213,13 @@ async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-@changes("RemoveBucketAlias", password=False)
+@changes(
+    "RemoveBucketAlias",
+    password=False,
+    members=MemberRule(
+        Scope.BUCKET, ("bucketId", "globalAlias"), owner=True, renames=True, when_full=True
+    ),
+)
 async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
     bucket, name, key_id = _alias(context, fields)
     if key_id is None:

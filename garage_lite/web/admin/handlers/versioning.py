@@ -18,6 +18,7 @@ from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 EMPTYING_STEPS_MAX: Final = 40
@@ -28,7 +29,11 @@ _POSITION: Final = (
 )
 
 
-@changes("SetBucketVersioning", password=False)
+@changes(
+    "SetBucketVersioning",
+    password=False,
+    members=MemberRule(Scope.BUCKET, actions=("s3:PutBucketVersioning",), when_full=True),
+)
 async def set_versioning(context: AdminContext, fields: AdminFields) -> Any:
     """Enable or suspend versioning. A bucket that never had it stays unversioned."""
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
@@ -38,7 +43,12 @@ async def set_versioning(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@reads("GetBucketVersionUsage", "bucketId", "after")
+@reads(
+    "GetBucketVersionUsage",
+    "bucketId",
+    "after",
+    members=MemberRule(Scope.BUCKET, listing="s3:ListBucketVersions", whole_response=True),
+)
 async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     start, _ = parse_cursor(fields.optional_text("after"))
@@ -53,7 +63,18 @@ async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("EmptyBucket", password=False, audit_batches=True)
+@changes(
+    "EmptyBucket",
+    password=False,
+    audit_batches=True,
+    members=MemberRule(
+        Scope.BUCKET,
+        owner=True,
+        never_denied=("s3:DeleteObjectVersion",),
+        when_full=True,
+        whole_response=True,
+    ),
+)
 async def empty_bucket(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     marker, phase = parse_cursor(fields.optional_text("after"), "|".join(Phase))

@@ -1,6 +1,7 @@
 """The parts that all Admin API operations share. This package must not depend on an HTTP library.
 
 operation    the declaration of an operation
+members      what a declaration lets a member do
 context      the node's services, as the operations see them
 last_results the last measurements, for status reports while a disk is slow
 fields       parsing of JSON request fields, and timestamps

@@ -13,6 +13,7 @@ from typing import Any, Final, TypedDict, Unpack
 
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.members import MemberRule
 
 Run = Callable[[Any, AdminFields], Awaitable[Any]]
 """The function of an operation. Its first argument is the AdminContext."""
@@ -66,6 +67,8 @@ class AdminOperation:
     """For a per-node operation whose body is a list, the parameter that receives the list."""
     bearer_member: str | None = None
     """The parameter that receives the HTTP request's own bearer token."""
+    members: MemberRule | None = None
+    """What a member may do with it in the console. If None, members are refused."""
 
     @property
     def per_node(self) -> bool:
@@ -89,6 +92,7 @@ class _Options(TypedDict, total=False):
     peer_seconds: float
     list_member: str
     bearer_member: str
+    members: MemberRule
 
 
 def reads(

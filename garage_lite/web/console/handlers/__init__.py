@@ -6,7 +6,7 @@ login            login, logout and language
 credentials      checks of sessions, passwords and second factors
 welcome          the link by which a new member sets a password
 profile          the user's own sessions, password and second factor
-member_operations  the Admin API operations that a member may call
+member_operations  enforces what an operation's declaration lets a member do
 endpoints        URLs of the S3 and website endpoints
 snippets         configuration snippets for applications
 traffic          data for the traffic charts

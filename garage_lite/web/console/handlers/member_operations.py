@@ -1,65 +1,87 @@
-"""The Admin API operations that a member may call through the console. All others are refused.
+"""Runs an Admin API operation for a member, under the `MemberRule` of its declaration.
 
-Each rule checks that the request concerns only what is the member's, and removes from the response
-what is not.
+It checks that the request concerns only what is the member's, and removes from the response what is
+not. An operation without a rule is refused.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
-from typing import Any, Final
+from collections.abc import Collection
+from typing import Any, Final, assert_never
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
 from garage_lite.core.model.accounts import NAME_CHARS_MAX, Level
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.store.bucket_settings import SETTINGS, WEBSITE, ShownTo
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.access_keys import key_json
+from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.rights import Rights, may_create, not_yours, require_own_key
 
-Rule = Callable[[RequestContext, str, dict[str, Any]], Awaitable[Any]]
-
 ALIASES_MAX: Final = 20
 """The names that a member can ever give a bucket. Each domain among them needs a certificate."""
 _ROW_BYTES: Final = 512
-_SETTINGS: Final = {
-    "websiteAccess": "s3:PutBucketWebsite",
-    "websiteCacheSeconds": "s3:PutBucketWebsite",
-    "corsRules": "s3:PutBucketCORS",
-    "lifecycleRules": "s3:PutLifecycleConfiguration",
+_SETTING_ACTIONS: Final = {
+    name: each.member_action for each, name in UPDATED_MEMBERS.items() if each.member_action
 }
 _KEY_FIELDS: Final = ("name", "expiration", "neverExpires", "policy")
-_SHOWN: Final = """id created globalAliases versioning encryption objectLock vault publicRoutes
-    websiteAccess websiteUrls quotas"""
+_SHOWN: Final = "id created globalAliases vault publicRoutes websiteAccess websiteUrls"
 _SHOWN_IF_LISTED: Final = "objects bytes unfinishedMultipartUploads publicAccess"
-_SHOWN_TO_OWNERS: Final = """websiteConfig websiteCacheSeconds corsRules lifecycleRules
-    publicAccessBlock"""
 
 
-def require_rule(operation: AdminOperation | None) -> None:
+def require_rule(operation: AdminOperation | None) -> MemberRule:
     """Raise AccessDenied unless a member's request is for an operation that has a rule."""
-    if operation is None or operation.name not in RULES:
+    if operation is None or operation.members is None:
         raise not_yours()
+    return operation.members
 
 
 async def call_as_member(ctx: RequestContext, name: str, parameters: Any) -> Any:
     """Run an operation that has a rule. Raises AdminError."""
     AdminFields(parameters)  # refuses anything but an object
+    operation, fields = ctx.node.admin.operations[name], parameters or {}
     try:
-        require_rule(ctx.node.admin.operations[name])
+        rule = require_rule(operation)
         await ctx.node.admin.catalog.fetch_latest()
-        if name.startswith(("Create", "Update", "Add")):
-            # The last free space of a disk is kept for the administrator.
+        if operation.audit_text is not None and not rule.when_full:
             ctx.node.admin.buckets.admit_setting(_ROW_BYTES + len(str(parameters)))
-        return await RULES[name](ctx, name, parameters or {})
+        if rule.fields is not None:
+            _only(fields, rule.fields)
+        return await _run(ctx, operation, rule, fields)
     except GarageLiteError as error:
         raise as_admin_error(error) from error
+
+
+async def _run(
+    ctx: RequestContext, operation: AdminOperation, rule: MemberRule, fields: dict[str, Any]
+) -> Any:
+    admin = ctx.node.admin
+    match rule.scope:
+        case Scope.BUCKET | Scope.BUCKET_SETTINGS | Scope.NEW_ALIAS:
+            return await _on_bucket(ctx, operation, rule, fields)
+        case Scope.BUCKET_LIST:
+            buckets = admin.catalog.buckets()
+            return [await _shown(ctx, each) for each in buckets if Rights(ctx, each).sees_bucket]
+        case Scope.NEW_BUCKET:
+            return await _create_bucket(ctx, AdminFields(fields).text("globalAlias"))
+        case Scope.KEY:
+            require_own_key(ctx, str(fields.get("id")))
+            _key_fields(fields.get("body") or {})
+            return await call(admin, operation.name, fields)
+        case Scope.KEY_LIST:
+            return [key_json(admin, key) for key in admin.catalog.keys_of(ctx.account_id)]
+        case Scope.NEW_KEY:
+            return await _create_key(ctx, operation.name, fields)
+        case _:
+            assert_never(rule.scope)
 
 
 def _only(fields: Any, known: Collection[str]) -> dict[str, Any]:
@@ -88,8 +110,9 @@ def _is_owner(ctx: RequestContext, bucket: Bucket) -> bool:
 
 async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
     full, rights = await bucket_json(ctx.node.admin, bucket.id), Rights(ctx, bucket)
-    manages = rights.may(_SETTINGS["websiteAccess"])
-    names = _SHOWN.split() + _SHOWN_TO_OWNERS.split() * manages
+    manages = rights.may(_SETTING_ACTIONS[UPDATED_MEMBERS[WEBSITE]])
+    audiences = (ShownTo.MEMBERS, ShownTo.MANAGERS) if manages else (ShownTo.MEMBERS,)
+    names = _SHOWN.split() + [each.json_name for each in SETTINGS if each.shown_to in audiences]
     names += _SHOWN_IF_LISTED.split() * rights.may_list(b"", deep=True)
     folders = [
         {
@@ -106,18 +129,9 @@ async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
     return shown | {"keys": [], "localAliases": [], "member": own}
 
 
-async def _list_buckets(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    buckets = ctx.node.admin.catalog.buckets()
-    return [await _shown(ctx, each) for each in buckets if Rights(ctx, each).sees_bucket]
-
-
-async def _get_bucket(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    return await _shown(ctx, _visible(ctx, _only(fields, ["id"]).get("id")))
-
-
-async def _create_bucket(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
+async def _create_bucket(ctx: RequestContext, alias: str) -> Any:
     assert ctx.account is not None
-    admin, alias = ctx.node.admin, AdminFields(_only(fields, ["globalAlias"])).text("globalAlias")
+    admin = ctx.node.admin
     if not may_create(ctx, alias):
         raise not_yours()
     owner = ctx.account.id if ctx.account.settings.get("creates_buckets") else ""
@@ -126,18 +140,29 @@ async def _create_bucket(ctx: RequestContext, name: str, fields: dict[str, Any])
     return await _shown(ctx, admin.catalog.bucket_by_id(made))
 
 
-async def _update_bucket(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    needed = [_SETTINGS[each] for each in _only(fields.get("body"), _SETTINGS)]
-    return await _on_bucket("id", *needed)(ctx, name, fields)
-
-
-async def _change_alias(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    bucket = _visible(ctx, _only(fields, ["bucketId", "globalAlias"]).get("bucketId"))
-    # An identity policy names buckets, so its Deny would not follow a change of name.
-    if not _is_owner(ctx, bucket) or Rights(ctx, bucket).has_own_denial:
+async def _on_bucket(
+    ctx: RequestContext, operation: AdminOperation, rule: MemberRule, fields: dict[str, Any]
+) -> Any:
+    bucket = _visible(ctx, fields.get("id" if "id" in operation.query else "bucketId"))
+    rights, actions = Rights(ctx, bucket), list(rule.actions)
+    if rule.scope is Scope.BUCKET_SETTINGS:
+        actions += (_SETTING_ACTIONS[each] for each in _only(fields.get("body"), _SETTING_ACTIONS))
+    if (
+        not all(map(rights.may, actions))
+        or (rule.owner and not _is_owner(ctx, bucket))
+        or (rule.renames and rights.has_own_denial)
+        or any(map(rights.may_be_denied, rule.never_denied))
+    ):
         raise not_yours()
-    if name == "RemoveBucketAlias":
-        return await _on_bucket("bucketId")(ctx, name, fields)
+    if rule.listing is not None:
+        rights.require_list(b"", rule.listing)
+    if rule.scope is Scope.NEW_ALIAS:
+        return await _add_alias(ctx, bucket, fields)
+    response = await call(ctx.node.admin, operation.name, fields)
+    return response if rule.whole_response or response is None else await _shown(ctx, bucket)
+
+
+async def _add_alias(ctx: RequestContext, bucket: Bucket, fields: dict[str, Any]) -> Any:
     if len(bucket.aliases.entries) >= ALIASES_MAX:
         raise bad_request(
             coded("account.too_many_names", "Only an administrator can add more names.")
@@ -147,36 +172,7 @@ async def _change_alias(ctx: RequestContext, name: str, fields: dict[str, Any]) 
     return await _shown(ctx, bucket)
 
 
-async def _empty_bucket(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    bucket = _visible(ctx, fields.get("bucketId"))
-    if not _is_owner(ctx, bucket) or Rights(ctx, bucket).may_be_denied("s3:DeleteObjectVersion"):
-        raise not_yours()
-    return await call(ctx.node.admin, name, fields)
-
-
-async def _get_usage(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    Rights(ctx, _visible(ctx, fields.get("bucketId"))).require_list(b"", "s3:ListBucketVersions")
-    return await call(ctx.node.admin, name, fields)
-
-
-def _on_bucket(field: str, *needed: str) -> Rule:
-    """Return the rule of an operation that needs these actions, and returns the bucket or null."""
-
-    async def rule(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-        bucket = _visible(ctx, fields.get(field))
-        if not all(map(Rights(ctx, bucket).may, needed)):
-            raise not_yours()
-        return await call(ctx.node.admin, name, fields) and await _shown(ctx, bucket)
-
-    return rule
-
-
 # --- keys
-
-
-async def _list_keys(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    admin = ctx.node.admin
-    return [key_json(admin, key) for key in admin.catalog.keys_of(ctx.account_id)]
 
 
 def _key_fields(fields: Any) -> dict[str, Any]:
@@ -194,29 +190,3 @@ async def _create_key(ctx: RequestContext, name: str, fields: dict[str, Any]) ->
             coded("account.too_many_keys", "Only an administrator can create more keys for you.")
         )
     return await call(admin, name, _key_fields(fields) | {"account": ctx.user_name})
-
-
-async def _on_key(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    require_own_key(ctx, str(_only(fields, ["id", "body", "showSecretKey"]).get("id")))
-    _key_fields(fields.get("body") or {})
-    return await call(ctx.node.admin, name, fields)
-
-
-RULES: Final[dict[str, Rule]] = {
-    "ListBuckets": _list_buckets,
-    "ListBucketsInfo": _list_buckets,
-    "GetBucketInfo": _get_bucket,
-    "CreateBucket": _create_bucket,
-    "UpdateBucket": _update_bucket,
-    "AddBucketAlias": _change_alias,
-    "RemoveBucketAlias": _change_alias,
-    "SetBucketVersioning": _on_bucket("bucketId", "s3:PutBucketVersioning"),
-    "GetBucketVersionUsage": _get_usage,
-    "EmptyBucket": _empty_bucket,
-    "DeleteBucket": _on_bucket("id", "s3:DeleteBucket"),
-    "ListKeysInfo": _list_keys,
-    "CreateKey": _create_key,
-    "GetKeyInfo": _on_key,
-    "UpdateKey": _on_key,
-    "DeleteKey": _on_key,
-}
