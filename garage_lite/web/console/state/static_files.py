@@ -83,6 +83,7 @@ DEFERRED_TEXTS: Final = (
     "retrieve.",
     "rewind.",
     "rules.",
+    "selection.",
     "sheet.",
     "site_error.",
     "status.",

@@ -6,6 +6,7 @@ import { html } from "../../../view.js";
 import { kindOf } from "./content.js";
 import { FolderSize } from "./folder-size.js";
 import { isFolder } from "./folder.js";
+import { AllBox, EntryBox } from "./selection.js";
 
 export const iconOf = (key) =>
   isFolder(key) ? "folder" : kindOf(key) === "img" ? "image" : "file";
@@ -21,23 +22,15 @@ export function EntryLink({ bucket, at, entry, open, children }) {
     : html`<button class="row-link file" onClick=${() => open("preview", entry)}>${label}</button>`;
 }
 
-export function SelectBox({ at, entry, chosen, setChosen }) {
-  const toggle = () => {
-    const now = new Set(chosen);
-    if (!now.delete(entry.key)) now.add(entry.key);
-    setChosen(now);
-  };
-  return html`<input type="checkbox" class="box" aria-label=${t("files.choose", { name: labelOf(entry.key, at) })}
-    checked=${chosen.has(entry.key)} onChange=${toggle} />`;
-}
+export const SelectBox = ({ at, entry, selection }) =>
+  html`<${EntryBox} selection=${selection} entry=${entry} name=${labelOf(entry.key, at)} />`;
 
 export const ActionsButton = ({ at, entry, open }) => html`
-  <button class="button quiet small entry-actions" aria-label=${t("browser.actions")} aria-description=${labelOf(entry.key, at)}
+  <button class="button quiet small entry-actions" aria-label=${t("browser.actions")}
+    aria-description=${labelOf(entry.key, at)}
     aria-haspopup="dialog" onClick=${() => open("actions", entry)}><${Icon} name="more" /></button>`;
 
 export function List({ entries, order, setOrder, ...shared }) {
-  const { chosen, setChosen } = shared;
-  const all = entries.every(({ key }) => chosen.has(key));
   const heading = (sort, style) => {
     const direction = order.sort === sort ? (order.descending ? "descending" : "ascending") : null;
     const descending = direction ? !order.descending : sort !== "name";
@@ -46,14 +39,18 @@ export function List({ entries, order, setOrder, ...shared }) {
   };
   return html`
     <div class="table"><table class="files">
-      <thead><tr><td class="box-cell"><input type="checkbox" class="box" aria-label=${t("files.choose_all")} checked=${all}
-          onChange=${() => setChosen(new Set(all ? [] : entries.map(({ key }) => key)))} /></td>
+      <thead><tr><td class="box-cell"><${AllBox} selection=${shared.selection} /></td>
         ${heading("name")}${heading("size", "number")}${heading("modified", "wide-only")}<td></td></tr></thead>
       <tbody>${entries.map(
         (entry) => html`<tr key=${entry.key}>
         <td class="box-cell"><${SelectBox} entry=${entry} ...${shared} /></td>
         <td class="name-cell"><${EntryLink} entry=${entry} ...${shared}><${Icon} name=${iconOf(entry.key)} /><//></td>
-        <td class="number">${isFolder(entry.key) ? html`<${FolderSize} bucket=${shared.bucket} entry=${entry} />` : bytes(entry.size)}</td>
+        <td class="number">${
+          isFolder(entry.key)
+            ? html`<${FolderSize} bucket=${shared.bucket}
+          entry=${entry} />`
+            : bytes(entry.size)
+        }</td>
         <td class="wide-only soft date-cell">${!isFolder(entry.key) && dateTime(entry.modified)}</td>
         <td class="actions-cell"><${ActionsButton} entry=${entry} ...${shared} /></td></tr>`,
       )}

@@ -1,0 +1,84 @@
+// The ways to add files to a folder: the upload buttons and the drop zone.
+import { chosenFiles, droppedFiles } from "../../../file-input.js";
+import { Icon } from "../../../parts/icon.js";
+import { withToast } from "../../../parts/toasts.js";
+import { t } from "../../../texts.js";
+import { upload, useUploads } from "../../../uploads.js";
+import { html, useEffect, useRef, useState } from "../../../view.js";
+import { existingKeys, PRESENT_MAX, Replace } from "./conflict.js";
+
+/** Returns {add, checking, question}. `question` is the dialog about files that already exist. */
+export function useAdding(bucket, at) {
+  const [conflict, setConflict] = useState(null);
+  const [checking, setChecking] = useState(false);
+  const add = (found) =>
+    withToast(async () => {
+      const files = found.map(({ path, file }) => ({ key: at + path, file }));
+      setChecking(files.length > PRESENT_MAX);
+      const there = await existingKeys(bucket.id, files).finally(() => setChecking(false));
+      if (there.size) setConflict({ files, there });
+      else upload(bucket.id, files);
+    });
+  const question =
+    conflict &&
+    html`<${Replace} ...${conflict} bucket=${bucket} close=${() => setConflict(null)} />`;
+  return { add, checking, question };
+}
+
+export function UploadButtons({ add }) {
+  const files = useRef(null);
+  const folder = useRef(null);
+  const chosen = (event) => {
+    const found = chosenFiles(event.target);
+    event.target.value = "";
+    if (found.length) add(found);
+  };
+  return html`
+    <input ref=${files} type="file" multiple hidden data-testid="files" onChange=${chosen} />
+    <input ref=${folder} type="file" webkitdirectory hidden data-testid="folder" onChange=${chosen} />
+    <button class="button primary" onClick=${() => files.current.click()}><${Icon} name="up" />
+      ${t("files.upload")}</button>
+    <button class="button" onClick=${() => folder.current.click()}><${Icon} name="up" />
+      ${t("files.upload_folder")}</button>`;
+}
+
+export function DropZone({ drop, children }) {
+  const [over, setOver] = useState(false);
+  const dropped = async (event) => {
+    event.preventDefault();
+    setOver(false);
+    const found = await droppedFiles(event.dataTransfer);
+    if (found.length) drop(found);
+  };
+  const moved = (event) => {
+    event.preventDefault();
+    setOver(event.type === "dragover");
+  };
+  const left = (event) => event.currentTarget.contains(event.relatedTarget) || setOver(false);
+  return html`<div class="drop stack ${over ? "over" : ""}" onDragOver=${moved} onDragLeave=${left} onDrop=${dropped}>
+    ${children}${over && html`<div class="drop-hint"><${Icon} name="up" />${t("files.drop")}</div>`}</div>`;
+}
+
+/**
+ * Call `changed` whenever more uploads to this bucket have finished. Renders nothing.
+ *
+ * This is a separate component because every user of `useUploads` renders again on each progress
+ * update, which would be too slow for a long file list.
+ */
+export function UploadWatcher({ bucket, changed }) {
+  const done = useUploads().filter(
+    (item) => item.bucket === bucket && item.state === "done",
+  ).length;
+  const before = useRef(done);
+  const latest = useRef(changed); // the folder or search may change before the timer fires
+  latest.current = changed;
+  useEffect(() => {
+    if (done === before.current) return undefined;
+    const timer = setTimeout(() => {
+      before.current = done;
+      latest.current();
+    }, 400);
+    return () => clearTimeout(timer);
+  }, [done]);
+  return null;
+}

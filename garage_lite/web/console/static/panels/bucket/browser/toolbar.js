@@ -1,0 +1,94 @@
+// The controls above the files: the path, the buttons, the search, the sort order and the view.
+import { Icon } from "../../../parts/icon.js";
+import { to } from "../../../router.js";
+import { sanitizeName, t } from "../../../texts.js";
+import { mayWrite } from "../../../user.js";
+import { html, useState } from "../../../view.js";
+import { nameOf } from "../name.js";
+import { UploadButtons } from "./adding.js";
+
+const ORDERS = ["name", "size", "modified"].flatMap((sort) => [
+  { sort, descending: false },
+  { sort, descending: true },
+]);
+const VIEWS = ["list", "grid"];
+const orderName = ({ sort, descending }) => `${sort}_${descending ? "descending" : "ascending"}`;
+
+/** Keep one of `choices` in the browser's storage. The first is the default. */
+function useStored(key, choices, nameOfChoice = String) {
+  const [name, setName] = useState(() => localStorage.getItem(key));
+  const choose = (choice) => {
+    setName(nameOfChoice(choice));
+    localStorage.setItem(key, nameOfChoice(choice));
+  };
+  return [choices.find((choice) => nameOfChoice(choice) === name) ?? choices[0], choose];
+}
+
+/** Return the typed search, the sort order and the view, with their setters. */
+export function useViewOptions() {
+  const [typed, setTyped] = useState("");
+  const [order, setOrder] = useStored("files order", ORDERS, orderName);
+  const [view, setView] = useStored("files view", VIEWS);
+  return { typed, setTyped, order, setOrder, view, setView };
+}
+
+/** `download` is set if the folder can be downloaded as a whole. */
+export function Toolbar({ bucket, at, options, add, open, download, packing }) {
+  const [expanded, setExpanded] = useState(false);
+  return html`<div class="stack files-tools ${expanded ? "" : "collapsed"}">
+    <div class="files-head">
+      ${at && html`<${Path} bucket=${bucket} at=${at} />`}
+      <div class="row">
+        ${
+          mayWrite(bucket, at) &&
+          html`<${UploadButtons} add=${add} />
+        <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />
+          ${t("files.new_folder")}</button>`
+        }
+        <button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
+          ${t("links.share_folder")}</button>
+        ${
+          download &&
+          html`<button class="button" disabled=${packing} onClick=${download}><${Icon} name="down" />
+          ${t("files.zip")}</button>`
+        }
+      </div>
+    </div>
+    <${ViewOptions} ...${options} />
+    <button class="button entry-actions more-tools" aria-label=${t("browser.tools")} aria-expanded=${String(expanded)}
+      onClick=${() => setExpanded(!expanded)}><${Icon} name="more" /></button>
+  </div>`;
+}
+
+function ViewOptions({ typed, setTyped, order, setOrder, view, setView }) {
+  return html`<div class="files-view">
+    <label class="search"><span class="hidden-text">${t("browser.search")}</span><${Icon} name="search" />
+      <input type="search" maxlength="200" placeholder=${t("browser.search")} value=${typed}
+        onInput=${(event) => setTyped(event.target.value)} /></label>
+    <select aria-label=${t("browser.sort")} value=${orderName(order)}
+      onChange=${(event) => setOrder(ORDERS[event.target.selectedIndex])}>
+      ${ORDERS.map(orderName).map(
+        (name) => html`<option key=${name} value=${name}>
+        ${t(`browser.${name}`)}</option>`,
+      )}</select>
+    <div class="segments" role="group" aria-label=${t("browser.view")}>${VIEWS.map(
+      (name) => html`
+      <button key=${name} aria-pressed=${view === name ? "true" : "false"} onClick=${() => setView(name)}>
+        ${t(`browser.${name}`)}</button>`,
+    )}</div></div>`;
+}
+
+/** Links to the folders above `at`, in the given `tab` of the bucket. */
+export function Path({ bucket, at, tab = "files" }) {
+  const names = at.split("/").filter(Boolean);
+  const steps = names.map((name, index) => ({
+    name,
+    at: `${names.slice(0, index + 1).join("/")}/`,
+  }));
+  return html`<nav class="path" aria-label=${t("files.path")}>
+    <a href=${to("buckets", bucket.id, tab)}>${nameOf(bucket)}</a>
+    ${steps.map(
+      (step) => html`<span key=${step.at}><span aria-hidden="true"> / </span>
+      <a href=${to("buckets", bucket.id, tab, { at: step.at })}>${sanitizeName(step.name)}</a></span>`,
+    )}</nav>`;
+}
