@@ -14,7 +14,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
-from garage_lite.core.crdt import LwwMap
+from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import BucketId
 from garage_lite.core.text.coded import coded
@@ -26,14 +26,23 @@ NODE_ADMIN: Final = "admin"
 CREATOR: Final = "account"
 """Name of the bucket document with the id of the account whose quota the bucket counts against."""
 NAME_CHARS_MAX: Final = 128
+_EXTENDED: Final = "grant:"
+"""Precedes the place of an extended grant in `Account.settings`."""
+_NO_GRANT: Final[Lww[str | None]] = Lww(-1, None)
 
 
 class Level(StrEnum):
     """What an account may do in a bucket or folder. Each level includes those before it."""
 
     READ = "read"
+    EDIT = "edit"
+    """Writing, apart from deleting versions permanently."""
     WRITE = "write"
     OWNER = "owner"
+
+    def includes(self, other: Level | None) -> bool:
+        levels = list(Level)
+        return other is None or levels.index(self) >= levels.index(other)
 
 
 class AccountGrant(NamedTuple):
@@ -41,6 +50,12 @@ class AccountGrant(NamedTuple):
     folder: str
     """Empty for the whole bucket."""
     level: Level
+
+    @property
+    def is_extended(self) -> bool:
+        """Whether it needs Feature.EXTENDED_GRANTS. Older nodes don't know EDIT, and would read
+        `*` and `?` in a folder's name as wildcards."""
+        return self.level is Level.EDIT or "*" in self.folder or "?" in self.folder
 
 
 def typed_name(text: str) -> str:
@@ -87,6 +102,7 @@ class Account:
     password       an Argon2id hash
     invitation     [SHA-256 of the code that sets the password, its expiry in ms]
     second_factor  see web/console/auth/second_factor.py
+    grant:PLACE    the Level of an extended grant, which older nodes ignore here
     """
 
     name: str
@@ -94,7 +110,7 @@ class Account:
     deleted: bool = False
     settings: LwwMap[Any] = field(default=LwwMap(), repr=False)
     levels: LwwMap[str] = LwwMap()
-    """Maps "BUCKET/FOLDER", with the bucket's id in hex, to a Level."""
+    """Maps "BUCKET/FOLDER", with the bucket's id in hex, to a Level. Use `grants` and `level`."""
     created_buckets: LwwMap[bool] = LwwMap()
     """By id in hex. Some of them may have been deleted."""
 
@@ -126,9 +142,35 @@ class Account:
         return sum(entries[n].timestamp_us for n in ("password", "disabled") if n in entries)
 
     def grants(self) -> Iterator[AccountGrant]:
-        for place, level in self.levels.items():
-            bucket, _, folder = place.partition("/")
-            yield AccountGrant(BucketId(bytes.fromhex(bucket)), folder, Level(level))
+        names = (name for name in self.settings.entries if name.startswith(_EXTENDED))
+        for place in sorted({*self.levels.entries, *(n.removeprefix(_EXTENDED) for n in names)}):
+            if (level := self._register(place).value) is not None:
+                bucket, _, folder = place.partition("/")
+                yield AccountGrant(BucketId(bytes.fromhex(bucket)), folder, Level(level))
+
+    def level(self, bucket: BucketId, folder: str = "") -> Level | None:
+        """Return the level that was given for exactly this bucket or folder."""
+        value = self._register(f"{bucket.hex()}/{folder}").value
+        return None if value is None else Level(value)
+
+    def grant_above(self, bucket: BucketId, folder: str) -> AccountGrant | None:
+        """Return the highest grant on the bucket or on a folder that contains `folder`."""
+        best = None
+        for each in self.grants():
+            is_above = each.folder != folder and folder.startswith(each.folder)
+            if (
+                each.bucket == bucket
+                and is_above
+                and not (best and best.level.includes(each.level))
+            ):
+                best = each
+        return best
+
+    def _register(self, place: str) -> Lww[str | None]:
+        """Of a place's plain and extended entries, the later one counts."""
+        plain = self.levels.entries.get(place, _NO_GRANT)
+        extended = self.settings.entries.get(_EXTENDED + place, _NO_GRANT)
+        return extended if extended.timestamp_us >= plain.timestamp_us else plain
 
     def bucket_ids(self) -> list[BucketId]:
         return [BucketId(bytes.fromhex(text)) for text, _ in self.created_buckets.items()]
@@ -150,8 +192,15 @@ class Account:
         return replace(self, settings=self.settings.set("password", password, 0))
 
     def with_level(self, bucket: BucketId, folder: str, level: Level | None, stamp: int) -> Account:
-        value = None if level is None else level.value
-        return replace(self, levels=self.levels.set(f"{bucket.hex()}/{folder}", value, stamp))
+        """Return the account with this level in exactly this bucket or folder, or with none."""
+        place, levels = f"{bucket.hex()}/{folder}", self.levels
+        stamp = max(stamp, self._register(place).timestamp_us + 1)
+        if level is None or not AccountGrant(bucket, folder, level).is_extended:
+            return replace(self, levels=levels.set(place, level and level.value, stamp))
+        if levels.get(place) is not None:
+            levels = levels.set(place, None, stamp)  # An older node must not give it any longer.
+        settings = self.settings.set(_EXTENDED + place, level.value, stamp)
+        return replace(self, levels=levels, settings=settings)
 
     def encode(self) -> bytes:
         maps = [self.settings.pack(), self.levels.pack(), self.created_buckets.pack()]

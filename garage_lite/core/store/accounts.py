@@ -110,8 +110,9 @@ class Accounts:
         """Store `change(current, timestamp)`, which may run twice, and may refuse by raising.
 
         Without a quorum nothing changes, unless the change `is_urgent`. Both raise Unavailable.
-        Raises NotAllowedHere if it demotes or deletes the last administrator, counting each node's
-        `admin`. Disabling is allowed, because the command line or a token can undo it.
+        Raises NotAllowedHere if it adds a grant that a node is too old for, or if it demotes or
+        deletes the last administrator, counting each node's `admin`. Disabling is allowed, because
+        the command line or a token can undo it.
         """
         if not is_urgent:
             self._require_quorum()
@@ -121,6 +122,8 @@ class Accounts:
         def edit(view: View, stamp: int) -> list[Update]:
             before = stored_account(view, account.id)
             made[:] = [change(before, stamp)]
+            if any(each.is_extended for each in {*made[0].grants()} - {*before.grants()}):
+                self._features.require_storable(Feature.EXTENDED_GRANTS)
             if _administers(before) and not made[0].is_admin and not has_node_admin:
                 self._require_other_admin(view, before)
             return [account_update(made[0])]
@@ -203,18 +206,16 @@ class Accounts:
         """Take `level` and the higher ones away in a bucket or folder, and in all folders in it.
 
         Raises InvalidArgument if the account would keep the level through a folder above. With
-        `exact`, the folders above and below are not looked at.
+        `exact`, the folders above and below are not looked at. EDIT and WRITE are taken together.
         """
-        levels = list(Level)
-        rank = levels.index(level)
+        lower = {Level.READ: None, Level.OWNER: Level.WRITE}.get(level, Level.READ)
 
         def change(now: Account, stamp: int) -> Account:
             for grant in list(now.grants()):
                 is_other = grant.bucket != bucket or (exact and grant.folder != folder)
-                if is_other or levels.index(grant.level) < rank:
+                if is_other or (lower is not None and lower.includes(grant.level)):
                     continue
                 if grant.folder.startswith(folder):
-                    lower = levels[rank - 1] if rank else None
                     now = now.with_level(bucket, grant.folder, lower, stamp)
                 elif folder.startswith(grant.folder):
                     raise InvalidArgument(

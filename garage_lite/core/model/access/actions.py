@@ -12,6 +12,7 @@ def _actions(names: str) -> frozenset[str]:
 GET_OBJECT: Final = "s3:GetObject"
 PUT_OBJECT: Final = "s3:PutObject"
 DELETE_OBJECT: Final = "s3:DeleteObject"
+DELETE_VERSION: Final = "s3:DeleteObjectVersion"
 LIST_VERSIONS: Final = "s3:ListBucketVersions"
 LIST_BUCKET: Final = "s3:ListBucket"
 GET_LOCATION: Final = "s3:GetBucketLocation"
@@ -73,6 +74,10 @@ FOR_WRITERS: Final = _actions(
     PutObjectAcl PutObjectVersionAcl
     """
 )
+DESTROY_HISTORY: Final = _actions(
+    "DeleteObjectVersion PutBucketVersioning PutLifecycleConfiguration DeleteBucket"
+)
+"""The actions that remove old versions, or stop a bucket from keeping them."""
 FOR_ADMINISTRATORS: Final = _actions(
     """
     PutBucketPolicy DeleteBucketPolicy PutBucketPublicAccessBlock PutBucketNotification

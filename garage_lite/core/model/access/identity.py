@@ -15,19 +15,20 @@ from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import IDENTITY_CACHE_BYTES
 from garage_lite.core.model.access import actions
-from garage_lite.core.model.access.conditions import PREFIX, Facts, compile_condition
+from garage_lite.core.model.access.conditions import PREFIX, Condition, Facts
 from garage_lite.core.model.access.identity_policy import ALL, for_bucket, parse_identity_policy
 from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.settings import binding_policy, is_restricted
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.variables import USER_ID, USERNAME
-from garage_lite.core.model.access.wildcard import Patterns, literal_start
+from garage_lite.core.model.access.wildcard import Patterns
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.accounts import Account, Level
-from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 
 LEVEL_ACTIONS: Final = {
     Level.READ: actions.FOR_READERS,
+    Level.EDIT: (actions.FOR_READERS | actions.FOR_WRITERS) - actions.DESTROY_HISTORY,
     Level.WRITE: actions.FOR_READERS | actions.FOR_WRITERS,
     Level.OWNER: actions.ALL - actions.FOR_ADMINISTRATORS,
 }
@@ -147,7 +148,7 @@ class Identity:
             return Permission.NONE
         if self.account.is_admin:
             return Permission.ALL
-        if (level := self.account.levels.get(f"{bucket.id.hex()}/")) is None:
+        if (level := self.account.level(bucket.id)) is None:
             return Permission.NONE
         return Permission.READ if level == Level.READ else Permission.READ | Permission.WRITE
 
@@ -169,7 +170,7 @@ class Identity:
             replace(each, key_ids=frozenset([self.id]))
             for grant in grants
             if grant.bucket == bucket.id
-            for each in _of_grant(grant.folder, grant.level)
+            for each in _of_grant(bucket, grant.folder, grant.level)
         ]
 
     def _of_names(self, names: list[str]) -> list[Statement]:
@@ -210,15 +211,17 @@ def _parsed(text: str, name: str) -> list[Statement]:
         return [replace(_EVERYTHING, deny=True)]
 
 
-def _of_grant(folder: str, level: Level) -> Iterator[Statement]:
+def _of_grant(bucket: Bucket, folder: str, level: Level) -> Iterator[Statement]:
+    if level is Level.EDIT and bucket.versioning.value == Versioning.OFF:
+        level = Level.WRITE  # Naming the version `null` deletes no more than naming none.
     allowed = LEVEL_ACTIONS[level]
     if not folder:
         yield replace(_EVERYTHING, actions=allowed)
         return
-    inside = [f"{folder}*"]
+    inside = Patterns.below(folder)
     named = (allowed & actions.ON_OBJECTS) | {actions.GET_LOCATION}
-    yield replace(_EVERYTHING, actions=named, objects=Patterns(inside))
-    test = compile_condition("StringLike", PREFIX, inside)
+    yield replace(_EVERYTHING, actions=named, objects=inside)
+    test = Condition("StringLike", PREFIX, inside.texts, inside.matches, if_absent=False)
     yield replace(_EVERYTHING, actions=actions.LISTINGS, conditions=(test,))
 
 
@@ -233,10 +236,10 @@ def _gives_something(statements: Sequence[Statement]) -> bool:
 
 def _folders(statements: Sequence[Statement]) -> set[str]:
     starts = [
-        literal_start(text)
+        start
         for each in statements
         if not each.deny and each.actions & actions.ON_OBJECTS
-        for text in ("*" if each.not_resource else each.objects.texts)
+        for start in ([""] if each.not_resource else each.objects.literal_starts)
     ]
     return {start[: start.rfind("/") + 1] for start in starts}
 

@@ -22,6 +22,20 @@ class Patterns:
         self.prefixes = tuple(text[:-1] for text in simple if text.endswith("*"))
         self._others = tuple(text.split("*") for text in self.texts if not is_simple(text))
 
+    @classmethod
+    def below(cls, prefix: str) -> Patterns:
+        """Return the pattern of the texts that begin with `prefix`, in which `*` and `?` are
+        ordinary characters."""
+        made = cls(())
+        made.texts, made.prefixes = (f"{prefix}*",), (prefix,)
+        return made
+
+    @property
+    def literal_starts(self) -> list[str]:
+        """For each pattern, the text with which all its matches begin."""
+        others = (literal_start(segments[0]) for segments in self._others)
+        return [*self.prefixes, *self._exact, *others]
+
     def matches(self, text: str) -> bool:
         """Return whether any pattern matches the whole text."""
         if text.startswith(self.prefixes) or text in self._exact:

@@ -276,6 +276,17 @@ def _bucket_json(bucket: Bucket, key: AccessKey) -> dict[str, Any]:
     }
 
 
+def keeps_versions(fields: AdminFields) -> bool:
+    """Return whether the request has `permanentDelete: false`. Without the field, it is true."""
+    return fields.has("permanentDelete") and not fields.flag("permanentDelete")
+
+
+def owner_deletes() -> AdminError:
+    return bad_request(
+        coded("access.owner_deletes", "An owner can always delete versions permanently.")
+    )
+
+
 def permissions_json(permissions: Permission) -> dict[str, bool]:
     return {name: right in permissions for name, right in _RIGHTS.items()}
 

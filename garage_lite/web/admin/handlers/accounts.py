@@ -14,7 +14,13 @@ from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.store.catalog.account_rows import created_buckets
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import trim
-from garage_lite.web.admin.handlers.access_keys import bucket_names, policy_json, read_policy
+from garage_lite.web.admin.handlers.access_keys import (
+    bucket_names,
+    keeps_versions,
+    owner_deletes,
+    policy_json,
+    read_policy,
+)
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -115,7 +121,12 @@ async def delete_account(context: AdminContext, fields: AdminFields) -> Any:
 
 @changes("AllowBucketAccount", password=False)
 async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
-    return await account_json(context, await context.accounts.allow(*_grant(context, fields)))
+    keeps = keeps_versions(fields)
+    account, bucket, folder, level = _grant(context, fields)
+    if keeps and level is Level.OWNER:
+        raise owner_deletes()
+    level = Level.EDIT if keeps and level is Level.WRITE else level
+    return await account_json(context, await context.accounts.allow(account, bucket, folder, level))
 
 
 @changes("DenyBucketAccount", password=False)
@@ -130,7 +141,7 @@ def _grant(context: AdminContext, fields: AdminFields) -> tuple[Account, BucketI
     folder = parse_prefix(text) if text.strip("/*") else ""
     if folder and not folder.endswith("/"):
         raise bad_request(coded("account.not_folder", "Give a whole folder, without *."))
-    if level not in (None, *Level):
+    if level not in (None, Level.READ, Level.WRITE, Level.OWNER):
         raise bad_request(coded("account.level", "`access` must be read, write or owner."))
     return _named(context, fields), bucket.id, folder, Level(level or Level.READ)
 
@@ -152,12 +163,18 @@ async def _with_invitation(context: AdminContext, account: Account, code: str) -
     return await account_json(context, account) | {"invitation": link}
 
 
+def level_json(level: Level) -> dict[str, Any]:
+    if level is Level.EDIT:
+        return {"access": Level.WRITE.value, "permanentDelete": False}
+    return {"access": level.value}
+
+
 def _summary(context: AdminContext, account: Account) -> dict[str, Any]:
     settings, grants = account.settings, []
     for grant in account.grants():
         with suppress(NoSuchBucket):
             names = bucket_names(context.catalog.bucket_by_id(grant.bucket))
-            grants.append({**names, "folder": grant.folder, "access": grant.level.value})
+            grants.append({**names, "folder": grant.folder, **level_json(grant.level)})
     invitation = settings.get("invitation")
     is_invited = invitation is not None and context.clock.now_ms() < invitation[1]
     state = "active" if settings.get("password") else "invited" if is_invited else "noPassword"

@@ -105,7 +105,7 @@ def _visible(ctx: RequestContext, bucket_id: Any) -> Bucket:
 
 def _is_owner(ctx: RequestContext, bucket: Bucket) -> bool:
     assert ctx.account is not None
-    return ctx.account.levels.get(f"{bucket.id.hex()}/") == Level.OWNER
+    return ctx.account.level(bucket.id) is Level.OWNER
 
 
 async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
