@@ -41,6 +41,7 @@ from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
+    DELETED_BY_JOB,
     MOVED,
     ObjectVersion,
     Supersedes,
@@ -104,6 +105,8 @@ class DeleteKey(NamedTuple):
     """The access key to record in a new delete marker."""
     is_move: bool = False
     """Whether the object has been copied to a new name."""
+    job_ms: int | None = None
+    """When the job that deletes it was created. The bin shows that job's files as one deletion."""
 
 
 class DeleteResult(NamedTuple):
@@ -227,6 +230,8 @@ class _Deletion:
         attributes = with_writer(LwwMap(), wanted.writer)
         if wanted.is_move and self._versioning is Versioning.ENABLED:
             attributes = attributes.set(MOVED, True, 0)
+        elif wanted.job_ms is not None and self._versioning is Versioning.ENABLED:
+            attributes = attributes.set(DELETED_BY_JOB, wanted.job_ms, 0)
         marker = ObjectVersion(
             timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,

@@ -2,6 +2,7 @@
 returns a position from which the caller can continue, so the node keeps no state.
 
     scan       finds deleted objects, and measures the space of old versions
+    deletions  groups deleted objects into the rows of the bin
     recovery   makes an earlier version of one key current
     emptying   removes all versions, delete markers and unfinished uploads
 """
