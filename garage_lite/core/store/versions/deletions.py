@@ -19,7 +19,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from enum import StrEnum
-from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument
@@ -99,15 +98,21 @@ def joined(rows: Iterable[Row]) -> list[Row]:
         if before is None or first_ms - before.deletion.last_ms > cause.pause_ms_max:
             result.append(row)
             continue
-        shared = commonprefix([before.path, row.path])
         result[-1] = Row(
             Deletion(cause, before.deletion.first_ms, max(before.deletion.last_ms, last_ms)),
-            shared[: shared.rfind(b"/") + 1],
+            _common_folder(before.path, row.path),
             before.files + row.files,
             before.size + row.size,
             "",
         )
     return result
+
+
+def _common_folder(one: bytes, other: bytes) -> bytes:
+    end = one.rfind(b"/") + 1
+    while not other.startswith(one[:end]):
+        end = one.rfind(b"/", 0, end - 1) + 1
+    return one[:end]
 
 
 class RowSet:
