@@ -87,6 +87,7 @@ RELEASED: Final = {
     "server.otlp": "tracing",
     "services.alerts.dispatcher": "web.watch.watcher services.alerts.monitor",
     "services.alerts.monitor": "web.watch.watcher",
+    "services.auto_update.updater": "web.console.state.update_methods",
     "services.backup.destinations": "backup.service services.backup.service",
     "services.backup.dispatcher": "backup.service services.backup.service",
     "services.backup.jobs": "backup.service services.backup.service",

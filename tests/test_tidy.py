@@ -49,7 +49,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.store",),
     ("core.workers",),
     ("updates",),
-    ("privileged", "units", "systemd"),
+    ("privileged", "units", "systemd", "console_files"),
     ("log_targets",),
     ("logs",),
     ("web", "config", "system"),
@@ -261,6 +261,18 @@ def test_imports_point_down() -> None:
             sideways = there[0] == here[0] and there[1] != here[1]
             if up or sideways:
                 bad.append(f"{module.name} imports {target}")
+    assert not bad
+
+
+def test_no_service_imports_from_the_console() -> None:
+    """The console reaches a service through a `ServiceKey`."""
+    bad = [
+        f"{module.name} imports {target}"
+        for module in modules()
+        if within(module.name, ("services",))
+        for target in own_imports(module)
+        if within(target, ("web.console",))
+    ]
     assert not bad
 
 

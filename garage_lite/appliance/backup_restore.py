@@ -21,6 +21,7 @@ from garage_lite.appliance.data_locations import METADATA
 from garage_lite.appliance.restore_plan import load_plan, remove_plan, save_plan
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
+from garage_lite.console_files import ACCOUNT_NAME
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
@@ -36,7 +37,6 @@ from garage_lite.services.backup.repository.backend import DestinationUnreachabl
 from garage_lite.services.backup.settings import CONFIG_NAME
 from garage_lite.services.backup.time_left import Meter
 from garage_lite.system import SystemClock
-from garage_lite.web.console.auth.account import ACCOUNT_NAME
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.machine import (
     BackupAccess,

@@ -66,6 +66,7 @@ from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET, Refused
+from garage_lite.server.auto_update import taking_updates
 from garage_lite.server.main import (
     ShutdownEvent,
     install_signal_handlers,
@@ -78,6 +79,7 @@ from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
+from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.console.auth.origin_check import OriginCheck
@@ -161,7 +163,7 @@ async def _serve(
     console.progress = WizardProgress(files, options.directory)
     console.privileged = PrivilegedClient(options.caretaker)
     # Left by an update that is now running or was never started.
-    console.staged_package.discard()
+    StagedPackage(files, options.directory).discard()
     if console.account.is_claimed and console.progress.state is WizardState.UNCLAIMED:
         await console.progress.advance(WizardEvent.CLAIMED)
     try:
@@ -174,6 +176,7 @@ async def _serve(
         *([f"{options.card}/{CARD_CODE}"] if options.card else []),
     ]
     async with contextlib.AsyncExitStack() as stop:
+        await stop.enter_async_context(taking_updates(console))
         console_listeners = ConsoleListeners(console)
         await _open_console(stop, console_listeners, options.console)
         await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))

@@ -1,24 +1,40 @@
-"""Connects the automatic updates to a running node. The service is loaded on first use."""
+"""Connects the updater to the console, and the automatic updates to a running node. These are
+loaded on first use."""
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
 from garage_lite.core.workers.runtime.lazy import Lazy
-from garage_lite.services.auto_update.operations import AUTO_UPDATE
+from garage_lite.services.auto_update.operations import AUTO_UPDATE, UPDATER
+from garage_lite.services.auto_update.updater import Updater
 from garage_lite.updates.settings import load_settings
 from garage_lite.web.admin.protocol.context import UPDATE_HEALTH, AdminContext
 from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.update_methods import finds_releases
+from garage_lite.web.console.state.updates import UPDATES
 
 if TYPE_CHECKING:
     from garage_lite.services.auto_update.service import AutoUpdate
 
 
+@asynccontextmanager
+async def taking_updates(console: Console) -> AsyncIterator[None]:
+    """Enter this before the console listens, and leave it after the node has stopped."""
+    updater = Updater(console.files, console.account.directory, console.clock, console.privileged)
+    console.services.add(UPDATER, updater)
+    console.services.add(UPDATES, updater)
+    try:
+        yield
+    finally:
+        await updater.stop()
+
+
 def add_auto_update(admin: AdminContext, console: Console) -> AbstractAsyncContextManager[None]:
     """Return the context in which the service runs, if the owner has turned it on."""
+    updater = console.services.require(UPDATER)
 
     async def load() -> AutoUpdate:
         from garage_lite.services.auto_update.cluster import reason_to_wait
@@ -26,15 +42,19 @@ def add_auto_update(admin: AdminContext, console: Console) -> AbstractAsyncConte
 
         runner = admin.workers.runner
         on_trial = partial(admin.features.is_on_trial, admin.facts.node)
-        return await AutoUpdate(console, runner, partial(reason_to_wait, admin), on_trial).start()
+        wait = partial(reason_to_wait, admin)
+        return await AutoUpdate(
+            updater, admin.clock, console.entropy, runner, wait, on_trial
+        ).start()
 
     def is_on() -> bool:
         try:
-            return load_settings(console.files, console.account.directory).mode != "off"
+            return load_settings(updater.files, updater.directory).mode != "off"
         except (ValueError, OSError):
             return True  # The service reports the damage.
 
-    service = Lazy(load, lambda: finds_releases(console) and is_on())
-    admin.services.add(AUTO_UPDATE, (console, service))
+    service = Lazy(load, lambda: updater.finds_releases() and is_on())
+    admin.services.add(UPDATER, updater)
+    admin.services.add(AUTO_UPDATE, service)
     admin.services.add(UPDATE_HEALTH, service)
     return service.running(lambda loaded: loaded.stop())

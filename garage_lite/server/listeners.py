@@ -55,7 +55,12 @@ from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_f
 from garage_lite.web.admin.handlers.health_probes import with_node_names
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import (
+    BACKUP_SCHEDULES,
+    DOMAIN,
+    MIRROR_STATES,
+    AdminContext,
+)
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import AttachedNode
@@ -70,6 +75,7 @@ from garage_lite.web.s3.service import S3Service
 if TYPE_CHECKING:
     from garage_lite.services.backup.remote import SourceServer
     from garage_lite.services.certificates.service import HttpsService
+    from garage_lite.services.transfer.mirror.service import Mirrors
     from garage_lite.web.site.service import SiteContext, SiteService
 
 log = logging.getLogger(__name__)
@@ -106,11 +112,8 @@ async def open_listeners(
     s3 = _s3_context(node, admin, opened)
     https = Lazy(partial(_start_https, node, s3, console_listeners, opened))
     imports, mirrors = add_imports(node, admin), lazy_mirrors(node, mesh, admin)
-    admin = replace(admin, https=https, backups=backups, mirrors=mirrors)
-    admin.services.add(BACKUPS, backups)
+    _add_services(admin, backups, https, mirrors)
     admin.services.add(CONSOLE_URL, console_listeners.url)
-    admin.services.add(HTTPS, https)
-    admin.services.add(MIRRORS, mirrors)
     add_node_admins(admin, console.account)
     alerts = await add_alerts(node, admin, dispatcher)
     dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
@@ -155,6 +158,18 @@ async def open_listeners(
         _start_port_mapping(stop, admin)
         await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield
+
+
+def _add_services(
+    admin: AdminContext, backups: BackupService, https: Lazy[HttpsService], mirrors: Lazy[Mirrors]
+) -> None:
+    """Each has one key for its own operations, and one for what `web` may use of it."""
+    admin.services.add(BACKUPS, backups)
+    admin.services.add(BACKUP_SCHEDULES, backups)
+    admin.services.add(HTTPS, https)
+    admin.services.add(DOMAIN, https)
+    admin.services.add(MIRRORS, mirrors)
+    admin.services.add(MIRROR_STATES, mirrors)
 
 
 def _serve_peers(

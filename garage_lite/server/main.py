@@ -45,6 +45,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
+from garage_lite.server.auto_update import taking_updates
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
@@ -177,6 +178,7 @@ async def _serve(
         console_listeners = ConsoleListeners(console)
         restart = stopping.restart if notifier.is_supervised else None
         async with (
+            taking_updates(console),
             console_listeners.listen_all(notifier.inherited_sockets),
             serving(config, console_listeners, notifier, single_node, defaults) as node,
             in_background(restart_when_writable(node, restart)),

@@ -2,7 +2,7 @@
 
 operations     the table of all admin operations
 alerts/        the periodic health check, and alerts by webhook and email
-auto_update/   the daily check for a release, and its installation at night
+auto_update/   uploaded updates, the daily check for a release, and its installation at night
 backup/        backups of a node or a cluster, with history
 certificates/  a domain with automatic certificates, for S3 and websites
 dynamic_dns/   a DNS name that follows the network's public address

@@ -41,6 +41,7 @@ from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
+from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
 from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.store.world import Bytes
@@ -115,7 +116,8 @@ class Machine(SimNode):
         platform = Platform(self.files, self.clock, entropy, cluster=cluster)
         async with running_node(config, self.key, platform, LOG_FILE_BYTES, PACK_BYTES) as node:
             self.backups = BackupService(host, node, "attic", META)
-            self.admin = replace(admin_context(node, _NO_MESH), mesh=None, backups=self.backups)
+            self.admin = replace(admin_context(node, _NO_MESH), mesh=None)
+            self.admin.services.add(BACKUP_SCHEDULES, self.backups)
             node.workers.check_presence()
             monitor = HealthMonitor(self.admin)
             async with in_background(monitor.run()), in_background(self.backups.run_schedule()):

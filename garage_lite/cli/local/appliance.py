@@ -37,7 +37,7 @@ def appliance(context: Context) -> int:
 
 def setup_code(context: Context) -> None:
     """Print the setup code. Raises CommandFailed if there is none."""
-    from garage_lite.web.console.auth.account import ACCOUNT_NAME, CODE_NAME
+    from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME
 
     directory = _directory(context)
     try:
@@ -60,7 +60,8 @@ def reset_admin(context: Context) -> None:
 
     Raises CommandFailed if the console has no password yet.
     """
-    from garage_lite.web.console.auth.account import ACCOUNT_NAME, RESET_NAME
+    from garage_lite.console_files import ACCOUNT_NAME
+    from garage_lite.web.console.auth.account import RESET_NAME
     from garage_lite.web.console.auth.setup_code import new_code
 
     directory = _directory(context)
@@ -79,7 +80,7 @@ def reset_admin(context: Context) -> None:
 def _directory(context: Context) -> str:
     """Return the directory of the console's files: the appliance's directory or the node's metadata
     directory."""
-    from garage_lite.web.console.auth.account import CODE_NAME
+    from garage_lite.console_files import CODE_NAME
 
     if context.values["directory"]:
         return os.path.abspath(str(context.values["directory"]))

@@ -29,6 +29,7 @@ from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.config import embedded_directory, find_config_file
+from garage_lite.console_files import SETUP_NAME
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.net.rpc.transport import Unreachable
@@ -54,7 +55,6 @@ from garage_lite.services.backup.scheduled import changed_retention, old_version
 from garage_lite.services.backup.source import BackupSource, stopped_node
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
-from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
 
 def _optional_path(path: str | None) -> str | None:

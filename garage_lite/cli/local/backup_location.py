@@ -17,6 +17,7 @@ from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
 from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
 from garage_lite.core.text.normalize import printable, trim
+from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, Waiting, is_remote, normal_address
@@ -27,7 +28,6 @@ from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
-from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
 KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")

@@ -114,7 +114,7 @@ def _own_command(context: Context) -> str:
 
 def _welcome(context: Context, config: Config, key: tuple[str, str], path: str) -> str:
     """Return the instructions. They show the secret key only on a terminal, never in a log."""
-    from garage_lite.web.console.auth.account import CODE_NAME
+    from garage_lite.console_files import CODE_NAME
 
     endpoint, region = f"http://{config.s3_api.api_bind_addr}", config.s3_api.s3_region
     # S3 requires the header, and Debian 12's curl does not add it.

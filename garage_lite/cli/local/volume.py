@@ -21,6 +21,7 @@ from garage_lite.config.volume import (
     is_empty_folder,
     prepare_volume,
 )
+from garage_lite.console_files import ACCOUNT_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.store.catalog.names import weak_key_warning
@@ -28,7 +29,6 @@ from garage_lite.core.wire.address import TcpAddress, parse_tcp_address, without
 from garage_lite.server.default_bucket import SetUp
 from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
 from garage_lite.system import SystemEntropy
-from garage_lite.web.console.auth.account import ACCOUNT_NAME
 
 log = logging.getLogger(__name__)
 

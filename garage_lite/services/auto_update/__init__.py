@@ -1,5 +1,7 @@
-"""Looks for a release at the build's address, and installs it when it is this node's turn.
+"""Installs updates: an uploaded file, or a release that the node finds at the build's address.
 
+methods     how the single file and the Debian package take an update
+updater     the one update that is being received or installed
 rules       which release may be installed, and when
 client      the HTTP requests
 cluster     asks the nodes whether this one may restart

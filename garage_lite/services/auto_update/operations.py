@@ -7,23 +7,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite import __version__
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.services.auto_update.updater import Updater
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.update_methods import (
-    finds_releases,
-    last_failure,
-    require_releases,
-)
 
 if TYPE_CHECKING:
     from garage_lite.services.auto_update.service import AutoUpdate
 
-AUTO_UPDATE: Final[ServiceKey[tuple[Console, Lazy[AutoUpdate]]]] = ServiceKey()
+UPDATER: Final[ServiceKey[Updater]] = ServiceKey()
+AUTO_UPDATE: Final[ServiceKey[Lazy[AutoUpdate]]] = ServiceKey()
 
 
 @reads("GetUpdateStatus", "node", refresh=False, peer_seconds=5.0)
@@ -41,7 +37,7 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
         raise Malformed("The mode must be install, notify or off.")
     if offset is not None and (type(offset) is not int or offset not in UTC_OFFSETS):
         raise Malformed("utcOffsetMinutes must be a whole number from -720 to 840.")
-    _, service = context.services.require(AUTO_UPDATE)
+    service = context.services.require(AUTO_UPDATE)
     if loaded := service.loaded if mode == "off" else await _service(context):
         await asyncio.shield(loaded.change(mode, offset))
     return await _status(context)
@@ -62,19 +58,18 @@ async def install(context: AdminContext, fields: AdminFields) -> Any:
 
 
 async def _service(context: AdminContext) -> AutoUpdate:
-    console, service = context.services.require(AUTO_UPDATE)
-    require_releases(console)
-    return await asyncio.shield(service.get())
+    context.services.require(UPDATER).require_releases()
+    return await asyncio.shield(context.services.require(AUTO_UPDATE).get())
 
 
 async def _status(context: AdminContext) -> dict[str, Any]:
-    console, service = context.services.require(AUTO_UPDATE)
-    failed = await asyncio.to_thread(last_failure, console)
+    updater, service = context.services.require(UPDATER), context.services.require(AUTO_UPDATE)
+    failed = await asyncio.to_thread(updater.last_failure)
     is_on_trial = context.features.is_on_trial(context.facts.node)
     return {
         "version": __version__,
-        "releaseUrl": key.RELEASE_URL if finds_releases(console) else None,
-        "updating": console.update_lock.locked() or is_on_trial,
+        "releaseUrl": key.RELEASE_URL if updater.finds_releases() else None,
+        "updating": updater.lock.locked() or is_on_trial,
         "uptimeSecs": (context.clock.monotonic_us() - context.started_us) // 1_000_000,
         "backupRunning": context.backups is not None and context.backups.delays_update,
         "failed": failed and {"version": failed[0], "why": failed[1]},

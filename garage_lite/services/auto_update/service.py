@@ -12,24 +12,20 @@ from typing import Any, Final
 from garage_lite import __version__
 from garage_lite.core.errors import StorageFailed, UpdateLacksSpace, UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.auto_update import client
 from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
+from garage_lite.services.auto_update.updater import Updater
 from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
 from garage_lite.updates.manifest import PROGRAM, InstalledVersion, read_header, version_key
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
-from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.update_methods import (
-    install_received,
-    last_failure,
-    update_method,
-)
 
 log = logging.getLogger(__name__)
 
@@ -53,12 +49,15 @@ INTERRUPTED: Final = "its installation did not finish"
 class AutoUpdate:
     def __init__(
         self,
-        console: Console,
+        updater: Updater,
+        clock: Clock,
+        entropy: Entropy,
         runner: WorkerRunner,
         reason_to_wait: Callable[[str | None], Awaitable[Wait | None]],
         is_on_trial: Callable[[], bool],
     ) -> None:
-        self._console, self._runner, self._reason_to_wait = console, runner, reason_to_wait
+        self._clock, self._entropy = clock, entropy
+        self._updater, self._runner, self._reason_to_wait = updater, runner, reason_to_wait
         self._is_on_trial, self._was_on_trial = is_on_trial, False
         self._final_by_s = self._after(TRIAL_SECONDS_MAX)
         self._scheduler = Scheduler(runner, self._next_job)
@@ -77,7 +76,7 @@ class AutoUpdate:
         self._failed_checks = self._failed_attempts = 0
 
     async def start(self) -> AutoUpdate:
-        files, directory = self._console.files, self._console.account.directory
+        files, directory = self._updater.files, self._updater.directory
         try:
             self._settings = await asyncio.to_thread(load_settings, files, directory)
         except (ValueError, OSError) as error:
@@ -184,7 +183,7 @@ class AutoUpdate:
         self._scheduler.wake()
 
     async def _save(self, **changes: Any) -> None:
-        files, directory = self._console.files, self._console.account.directory
+        files, directory = self._updater.files, self._updater.directory
         async with self._saving:
             settings = self._settings._replace(**changes)
             try:
@@ -198,7 +197,7 @@ class AutoUpdate:
     # --- the jobs
 
     def _after(self, seconds: float = 0) -> float:
-        return self._console.clock.monotonic_us() / 1e6 + seconds
+        return self._clock.monotonic_us() / 1e6 + seconds
 
     def _wants(self, release: Release) -> bool:
         return self._requested == release.version or (
@@ -218,7 +217,7 @@ class AutoUpdate:
         return None if is_night(now_ms, ahead_ms) else Wait.NIGHT
 
     async def _next_job(self, trusted_now_ms: int | None) -> Job | float:
-        self._failed = await asyncio.to_thread(last_failure, self._console)
+        self._failed = await asyncio.to_thread(self._updater.last_failure)
         if self._was_on_trial:
             await self._note_own_version()
         now_s, release = self._after(), self._release
@@ -247,7 +246,7 @@ class AutoUpdate:
     async def _check(self) -> None:
         if self._settings.mode != "off":
             await self._note_own_version()
-        form = update_method(self._console).form
+        form = self._updater.method().form
         beginning = await client.fetch_header(key.RELEASE_URL)
         head = read_header(beginning, key.PUBLIC_KEY, key.SECOND_KEY)
         found = newer_release(head, InstalledVersion(__version__, FORMAT, own_architecture(), form))
@@ -260,7 +259,7 @@ class AutoUpdate:
             self._requested, self._wait = "", None
             self._failed_attempts = self._install_at_s = 0
         self._release, self._header = found, beginning[: head.length]
-        self._checked_ms = self._console.clock.now_ms()
+        self._checked_ms = self._clock.now_ms()
 
     async def _end_check(self, state: JobState, error: str | None) -> None:
         if error or not self._failed_attempts:
@@ -270,16 +269,16 @@ class AutoUpdate:
         self._check_at_s = self._after(RETRY_SECONDS if error else CHECK_SECONDS)
 
     async def _install(self, release: Release) -> None:
-        console, product, version = self._console, release.product, release.version
+        updater, product, version = self._updater, release.product, release.version
         assert product is not None
-        method = update_method(console)
-        async with console.update_lock:  # While it is held, this node reports that it is updating.
+        method = updater.method()
+        async with updater.lock:  # While it is held, this node reports that it is updating.
             if not await self._has_turn(release):
                 return
             await self._check()
             if self._release != release:  # The publisher has withdrawn or replaced it.
                 return
-            console.verified_version = ""
+            updater.forget_upload()
             download = await asyncio.to_thread(method.start_receiving, product, version)
             path = await client.fetch_product(key.RELEASE_URL, product.name, download)
             try:
@@ -288,7 +287,8 @@ class AutoUpdate:
                 raise
             except UpdateRefused as refused:
                 self._failed_attempts, self._error = 0, None
-                console.failed_version, self._requested = (version, refused.message), ""
+                updater.note_failure(version, refused.message)
+                self._requested = ""
                 await self._save(tried=version)
                 return
             if not await self._has_turn(release):
@@ -297,16 +297,16 @@ class AutoUpdate:
 
     async def _start_trial(self, version: str) -> None:
         """This normally ends with the node's restart. Raises UpdateRefused or StorageFailed."""
-        console, before = self._console, self._settings.tried
+        before = self._settings.tried
         self._is_installing = True
         await self._save(tried=version)
         log.info("Installing version %s", version)
-        await install_received(console, version)
-        if (failed := console.failed_version) and not await asyncio.to_thread(package.is_on_trial):
+        refusal = await self._updater.install(version)
+        if refusal is not None and not await asyncio.to_thread(package.is_on_trial):
             # The version has not run, as on a full disk, so it is tried again like a download.
-            console.failed_version = None
+            self._updater.forget_failure()
             await self._save(tried=before)
-            raise UpdateRefused(failed[1])
+            raise UpdateRefused(refusal)
         self._requested, self._failed_attempts, self._error = "", 0, None
 
     async def _has_turn(self, release: Release) -> bool:
@@ -316,7 +316,7 @@ class AutoUpdate:
 
     async def _end_install(self, state: JobState, error: str | None) -> None:
         self._is_installing = False
-        pause = TURN_SECONDS * (1 + self._console.entropy.token(1)[0] / 128)
+        pause = TURN_SECONDS * (1 + self._entropy.token(1)[0] / 128)
         self._install_at_s = self._after(RETRY_SECONDS if error else pause)
         if error:
             self._requested = ""

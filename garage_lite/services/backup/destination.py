@@ -23,6 +23,7 @@ from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.config.secret_files import RPC_SECRET_BYTES
+from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME, SETUP_NAME
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME, TRIAL_MARKER
@@ -39,8 +40,6 @@ from garage_lite.services.backup.settings import (
     SECRET_SETTINGS,
     saved_files,
 )
-from garage_lite.web.console.auth.account import ACCOUNT_NAME, CODE_NAME
-from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
 SAVED_CONFIG_NAME: Final = "garage.toml.from-backup"
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")

@@ -27,6 +27,7 @@ from garage_lite.core.health.backups import (
     ScheduleOptions,
 )
 from garage_lite.core.health.conditions import BackupObservation
+from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.node import Node
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.dispatcher import Dispatcher
@@ -38,7 +39,6 @@ from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
-from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.jobs import Report

@@ -20,14 +20,13 @@ from typing import Any, Final
 
 from garage_lite.config import Config
 from garage_lite.config.joined import JOINED_NAME
+from garage_lite.console_files import ACCOUNT_NAME, SETUP_NAME
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.health.backups import SECRETS_NAME
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME, NodeKey
 from garage_lite.services.backup.host import Host, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.web.console.auth.account import ACCOUNT_NAME
-from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 
 CONFIG_NAME: Final = "garage.toml"
 CREDENTIALS_NAME: Final = "credentials"

@@ -1,7 +1,6 @@
 """Tests the jobs of automatic updates against a web server. The tests run each due job."""
 
 import errno
-import json
 import re
 import subprocess
 from pathlib import Path
@@ -17,17 +16,14 @@ from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.privileged.protocol import Refused
-from garage_lite.services.auto_update import service
+from garage_lite.services.auto_update import methods, service, updater
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
 from garage_lite.system import SystemEntropy
 from garage_lite.updates import key, package, program, trial
 from garage_lite.updates.program import InstallKind, require_runnable
-from garage_lite.web.console.auth.origin_check import OriginCheck
-from garage_lite.web.console.handlers import update
-from garage_lite.web.console.state import update_methods
-from garage_lite.web.console.state.context import Console
-from tests.updates.programs import KEY
+from tests.updates.programs import KEY, make_update
 from tests.updates.releases import serving_releases
+from tests.waiting import until_async
 
 
 class Box:
@@ -45,18 +41,17 @@ class Box:
 
     async def restart(self):
         async def reason_to_wait(version):
-            assert console.update_lock.locked(), "the peers must see the update first"
+            assert self.updater.lock.locked(), "the peers must see the update first"
             return self.waits.pop(0) if self.waits else None
 
         async def call(operation):
             self.installed.append((self.directory / package.PACKAGE_FILE).read_text())
 
-        console = Console(LocalFiles(), str(self.directory), self, SystemEntropy(), OriginCheck([]))
-        console.privileged = SimpleNamespace(path=str(self.directory), call=call)
-        self.console = console
+        self.privileged = SimpleNamespace(path=str(self.directory), call=call)
+        self.updater = updater.Updater(LocalFiles(), str(self.directory), self, self.privileged)
         runner = WorkerRunner(self, lambda: self.is_sane)
         self.service = await service.AutoUpdate(
-            console, runner, reason_to_wait, package.is_on_trial
+            self.updater, self, SystemEntropy(), runner, reason_to_wait, package.is_on_trial
         ).start()
         await self.service.stop()
 
@@ -78,7 +73,7 @@ async def box(tmp_path, monkeypatch):
         monkeypatch.setattr(key, "SECOND_KEY", bytes(KEY.verify_key).hex())
         monkeypatch.setattr(key, "RELEASE_URL", releases.url)
         monkeypatch.setattr(package, "STATE_DIRECTORY", str(tmp_path))
-        monkeypatch.setattr(update_methods, "installed_as", lambda: InstallKind.FOLDER)
+        monkeypatch.setattr(updater, "installed_as", lambda: InstallKind.FOLDER)
         found = Box(tmp_path, releases)
         await found.restart()
         await found.service.change("install", 0)
@@ -100,7 +95,7 @@ async def test_it_looks_daily_and_says_nothing_about_itself(box):
 
 async def test_a_package_without_a_key_says_how_to_update_it(box, monkeypatch):
     async def shown():
-        status = json.loads((await update.show(SimpleNamespace(console=box.console))).body)
+        status = await box.updater.status()
         return status["takesUpdates"], status.get("advice")
 
     monkeypatch.setattr(key, "PUBLIC_KEY", "")
@@ -181,7 +176,7 @@ async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monk
     """Root may write to any directory that exists."""
     (box.directory / "new").write_text("99.0")
     box.releases.publish(box.directory / "new", "99.0")
-    monkeypatch.setattr(service, "update_method", lambda _: update_methods.SingleFileUpdate())
+    monkeypatch.setattr(box.updater, "method", methods.SingleFileUpdate)
     monkeypatch.setattr(program, "program_path", lambda _: f"{box.directory}/gone/garage-lite")
     status = await box.after(12)
     assert f"can't write to {box.directory}/gone," in status["available"]["refusal"]
@@ -244,16 +239,35 @@ async def test_a_lack_of_space_is_not_a_failure_of_the_version(box, monkeypatch,
 
     with monkeypatch.context() as full:
         if step == "unpack":
-            full.setattr(update_methods.PackageUpdate, "finish_receiving", unpack)
+            full.setattr(methods.PackageUpdate, "finish_receiving", unpack)
         else:
-            full.setattr(box.console.privileged, "call", install)
+            full.setattr(box.privileged, "call", install)
         for _ in range(service.FAILED_ATTEMPTS_MAX):
             assert "failed" not in await box.after(24)
-    assert "MiB" in box.service.problem() and not update_methods.last_failure(box.console)
+    assert "MiB" in box.service.problem() and not box.updater.last_failure()
     assert not (box.directory / package.PACKAGE_FILE).exists()
     await box.restart()
     await box.after(24)
     assert box.installed == ["99.0"]
+
+
+@pytest.mark.parametrize(
+    ("error", "why"), [(Refused("failed", "No space."), "No space."), (KeyError(), "(KeyError)")]
+)
+async def test_an_upload_that_is_not_installed_is_reported(box, error, why):
+    async def upload():
+        await box.updater.upload(mock.AsyncMock(side_effect=[content, b""]))
+        assert (await box.updater.status())["ready"] == "99.0"
+
+    content = make_update(box.directory / "new.deb", "99.0").read_bytes()
+    box.privileged.call = mock.AsyncMock(side_effect=error)
+    await upload()
+    await box.updater.start_install("99.0")
+    assert box.updater.lock.locked()
+    await until_async(lambda: not box.updater.lock.locked())
+    status = await box.updater.status()
+    assert status["ready"] is None and why in status["failed"]["why"]
+    await upload()
 
 
 async def test_damaged_settings_mean_off(box):

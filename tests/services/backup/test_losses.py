@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from garage_lite.console_files import SETUP_NAME
 from garage_lite.core.health import backups
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
@@ -16,7 +17,6 @@ from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.source import stopped_node
 from garage_lite.services.friends.hosting import prepare_bucket
-from garage_lite.web.console.state.wizard_state import FILE_NAME as SETUP_NAME
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
     CONFIG_FILE,

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from garage_lite.core.text.passwords import is_weak_passphrase
 from garage_lite.services.backup.passphrase import new_passphrase, normal_passphrase
-from garage_lite.web.console.auth.passwords import is_weak_passphrase
 
 WORDS = "tibo ramu kosa luni doga fimo lilo zuva"
 

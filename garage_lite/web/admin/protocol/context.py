@@ -176,6 +176,9 @@ class UpdateHealth(Protocol):
     def problem(self) -> str | None: ...
 
 
+BACKUP_SCHEDULES: Final[ServiceKey[Backups]] = ServiceKey()
+DOMAIN: Final[ServiceKey[Lazy[Domain]]] = ServiceKey()
+MIRROR_STATES: Final[ServiceKey[Lazy[MirrorStates]]] = ServiceKey()
 UPDATE_HEALTH: Final[ServiceKey[Lazy[UpdateHealth]]] = ServiceKey()
 DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
 ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
@@ -219,10 +222,6 @@ class AdminContext:
     config_text: Callable[[], str] = str
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
-    https: Lazy[Domain] | None = None
-    """None if the node does not run as a process, as are `backups` and `mirrors`."""
-    backups: Backups | None = None
-    mirrors: Lazy[MirrorStates] | None = None
     last_results: LastResults = field(default_factory=LastResults)
 
     @property
@@ -239,13 +238,22 @@ class AdminContext:
     @property
     def domain(self) -> Domain | None:
         """None unless a domain was ever set, or the owner has begun to set one."""
-        return None if self.https is None else self.https.loaded
+        service = self.services.find(DOMAIN)
+        return None if service is None else service.loaded
+
+    @property
+    def backups(self) -> Backups | None:
+        return self.services.find(BACKUP_SCHEDULES)
+
+    @property
+    def mirrors(self) -> Lazy[MirrorStates] | None:
+        return self.services.find(MIRROR_STATES)
 
     def mirrors_behind(self) -> list[tuple[str, str]]:
         """Return the name of each mirror that is behind, or "*" for all, and the reason."""
-        if self.mirrors and self.mirrors.error:
-            return [("*", self.mirrors.error)]
-        return self.mirrors.loaded.behind() if self.mirrors and self.mirrors.loaded else []
+        if (mirrors := self.mirrors) and mirrors.error:
+            return [("*", mirrors.error)]
+        return mirrors.loaded.behind() if mirrors and mirrors.loaded else []
 
     def dynamic_dns_problem(self) -> str | None:
         if (service := self.services.find(DYNAMIC_DNS_HEALTH)) is None:

@@ -19,6 +19,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
+from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB, MIB
@@ -31,9 +32,7 @@ from garage_lite.web.console.auth.setup_code import new_code, normalize_code
 
 log = logging.getLogger(__name__)
 
-ACCOUNT_NAME: Final = "console.json"
 SESSIONS_NAME: Final = "sessions.json"
-CODE_NAME: Final = "setup-code"
 RESET_NAME: Final = "reset-admin"
 PASSWORD_PASSES: Final = 4
 _FILE_BYTES_MAX: Final = 64 * KIB

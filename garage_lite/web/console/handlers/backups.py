@@ -37,12 +37,13 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MIN,
 )
 from garage_lite.core.text.normalize import plain, trim, unquote
+from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
+from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume, attached_volume
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.auth.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
@@ -189,7 +190,7 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
     elif "address" in fields or fields.get("encrypt") is True:
         wanted |= {"encrypt": True, "generatedPassphrase": backups.new_passphrase()}
     with _explaining_refusals(ctx):
-        async with ctx.console.backup_lock:
+        async with ctx.node.backup_disks.lock:
             before = {each.address for each in backups.record.destinations}
             try:
                 if "address" in fields:
@@ -253,7 +254,7 @@ async def _prepare(ctx: RequestContext, fields: dict[str, Any], encrypt: bool) -
 
 async def _detach_others(ctx: RequestContext) -> None:
     """Unmount the backup disks that are not in use. Raises Refused."""
-    keep = ",".join(sorted({*_attached(ctx), *ctx.console.carried_disks}))
+    keep = ",".join(sorted({*_attached(ctx), *ctx.node.backup_disks.carried}))
     try:
         await ctx.console.require_privileged().call("detach_volumes", keep=keep)
     except Refused as refused:
@@ -305,7 +306,7 @@ async def change_passphrase(ctx: RequestContext) -> web.StreamResponse:
 async def switch_off(ctx: RequestContext) -> web.StreamResponse:
     address = await _destination(ctx, await ctx.json())
     with _explaining_refusals(ctx):
-        async with ctx.console.backup_lock:
+        async with ctx.node.backup_disks.lock:
             await _backups(ctx).clear_schedule(address)
             await _detach_others(ctx)
     return as_json({})
@@ -320,11 +321,11 @@ async def export_disk(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def _copy_with_disk(ctx: RequestContext, operation: str) -> web.StreamResponse:
-    fields, disks = await ctx.json(), ctx.console.carried_disks
+    fields, disks = await ctx.json(), ctx.node.backup_disks.carried
     await require_password(ctx, str(fields.get("password", "")))
     volume = str(fields.get("volume"))
     with _explaining_refusals(ctx):
-        async with ctx.console.backup_lock:
+        async with ctx.node.backup_disks.lock:
             try:
                 parent = (await _attach(ctx, volume))["path"]
                 if operation == "ImportFriendBackup":
@@ -338,7 +339,7 @@ async def _copy_with_disk(ctx: RequestContext, operation: str) -> web.StreamResp
                     await _detach_others(ctx)
                 raise
             if volume not in disks:
-                disks[volume] = asyncio.create_task(_detach_after_copies(ctx, volume))
+                _detach_after_copies(ctx, volume)
     ctx.audited["name"] = friend["name"]
     return as_json(friend)
 
@@ -357,20 +358,27 @@ async def _carried_folder(ctx: RequestContext, parent: str) -> str:
     return f"{parent}/{found[0]}"
 
 
-async def _detach_after_copies(ctx: RequestContext, volume: str) -> None:
-    console = ctx.console
-    try:
-        while volume in console.carried_disks:
+def _detach_after_copies(ctx: RequestContext, volume: str) -> None:
+    admin, disks = ctx.node.admin, ctx.node.backup_disks
+
+    async def work() -> None:
+        while True:
             await asyncio.sleep(IMPORT_POLL_SECONDS)
-            async with console.backup_lock:
-                friends = await operations.call(ctx.node.admin, "ListFriends", {})
+            async with disks.lock:
+                friends = await operations.call(admin, "ListFriends", {})
                 jobs = [each[kind] for each in friends for kind in ("import", "export")]
                 if not any(job and job["isRunning"] for job in jobs):
-                    del console.carried_disks[volume]
-                    await _detach_others(ctx)
-    except (AdminError, Refused) as error:
-        console.carried_disks.pop(volume, None)
-        log.warning("The disk with a friend's backup stays mounted: %s", error.message)
+                    disks.carried.discard(volume)
+                    return await _detach_others(ctx)
+
+    async def finish(state: JobState, error: str | None) -> None:
+        if error is not None:
+            disks.carried.discard(volume)
+            log.warning("The disk with a friend's backup stays mounted: %s", error)
+
+    disks.carried.add(volume)
+    job = Job("Disk with a friend's backup", work, finish, expected=(AdminError,))
+    admin.workers.runner.start_job(job)
 
 
 ROUTES: Final = (

@@ -23,9 +23,9 @@ from garage_lite import __version__
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.model.accounts import Account
 from garage_lite.core.text.coded import coded
+from garage_lite.core.text.passwords import password_problem
 from garage_lite.web.admin.handlers.accounts import account_json
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.auth.passwords import password_problem
 from garage_lite.web.console.auth.second_factor import (
     SecondFactor,
     after_use,

@@ -12,8 +12,8 @@ from aiohttp import web
 
 from garage_lite.core.errors import NoSuchAccount
 from garage_lite.core.model.accounts import Account
+from garage_lite.core.text.passwords import LENGTH_MIN, password_problem
 from garage_lite.web.admin.handlers.accounts import WELCOME_PATH
-from garage_lite.web.console.auth.passwords import LENGTH_MIN, password_problem
 from garage_lite.web.console.handlers.credentials import (
     hash_password,
     require_accounts,

@@ -5,7 +5,7 @@ rights            what the logged-in user may do in a bucket
 page              server-rendered HTML pages and form elements
 static_files      static files, cached in memory
 traffic_history   traffic samples for the overview charts
-update_methods    how this installation takes an update
+updates           interface of the service that installs updates
 wizard_state      the setup wizard's saved progress
 machine           interface through which the wizard sets up the machine
 disk_job          the replacement or removal of an appliance's disk

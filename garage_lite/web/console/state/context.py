@@ -27,8 +27,7 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
-from garage_lite.updates.package import StagedPackage
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext, Services
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.admin.service import AdminEndpoint
@@ -74,6 +73,16 @@ HEADERS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
+class BackupDisks:
+    """The state of handlers/backups.py, which mounts and unmounts the disks for backups."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Held while a destination of the scheduled backups changes."""
+    carried: set[str] = field(default_factory=set)
+    """The volumes that stay mounted while a friend's backup is copied."""
+
+
+@dataclass(frozen=True, slots=True)
 class AttachedNode:
     """The parts of the running node that the console uses."""
 
@@ -85,6 +94,7 @@ class AttachedNode:
     s3: S3Context
     """The services for objects, uploads and listings."""
     history: TrafficHistory
+    backup_disks: BackupDisks = field(default_factory=BackupDisks)
 
 
 class Console:
@@ -136,20 +146,8 @@ class Console:
         self.mdns: MdnsResponder | None = None
         """Discovers other nodes on the local network. None if the console is only reachable from
         this machine."""
-        self.update_lock = asyncio.Lock()
-        """Held while an update is being received or installed."""
-        self.backup_lock = asyncio.Lock()
-        """Held while a destination of the scheduled backups changes."""
-        self.carried_disks: dict[str, asyncio.Task[None]] = {}
-        """For each volume with a friend's backup, the task that unmounts it after the import."""
-        self.staged_package = StagedPackage(files, directory)
-        """The location where a new package waits for the privileged service to install it."""
-        self.verified_version = ""
-        """The version of an uploaded update that is complete and correctly signed."""
-        self.install_task: asyncio.Task[None] | None = None
-        """The task that installs an uploaded update."""
-        self.failed_version: tuple[str, str] | None = None
-        """The last version that failed before its trial, and the reason."""
+        self.services = Services()
+        """The services that also work while no node runs."""
         self._own_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
         self.account = NodeAccount(files, directory, clock, entropy, self.slow_hash)
 

@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
+from garage_lite.console_files import SETUP_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
 
-FILE_NAME: Final = "setup.json"
 _FILE_BYTES_MAX: Final = 64 * KIB
 DRAFT_LENGTH_MAX: Final = 4096
 
@@ -84,7 +84,7 @@ class WizardProgress:
         self.drafts: dict[str, str] = {}
         """The form values entered so far, by field name. The access key's secret is not stored
         here."""
-        path = f"{directory}/{FILE_NAME}"
+        path = f"{directory}/{SETUP_NAME}"
         try:
             text = read_whole(files, path, _FILE_BYTES_MAX)
             if text is not None:
@@ -146,4 +146,4 @@ class WizardProgress:
         kept = {"state": self.state.value, "drafts": self.drafts}
         make_directory_durably(self._files, self._directory)
         content = json.dumps(kept, ensure_ascii=False).encode()
-        replace_whole(self._files, self._directory, FILE_NAME, content)
+        replace_whole(self._files, self._directory, SETUP_NAME, content)

@@ -11,9 +11,9 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.auth.local_network import is_local_client
-from garage_lite.web.console.auth.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other

@@ -10,11 +10,15 @@ from html import escape
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS, UpdateSettings, save_settings
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.console.state.update_methods import finds_releases
+from garage_lite.web.console.state.updates import UPDATES
+
+
+def _finds_releases(ctx: RequestContext) -> bool:
+    return ctx.console.services.require(UPDATES).finds_releases()
 
 
 def update_question(ctx: RequestContext, chosen: str) -> str:
-    if not finds_releases(ctx.console):
+    if not _finds_releases(ctx):
         return ""
     options = "".join(
         f'<label class="check"><input type="radio" name="updates" value="{mode}" required'
@@ -32,7 +36,7 @@ def update_question(ctx: RequestContext, chosen: str) -> str:
 async def save_update_answer(ctx: RequestContext, fields: Mapping[str, str]) -> None:
     """Raises OSError."""
     console, mode = ctx.console, fields.get("updates", "")
-    if mode in MODES and finds_releases(console):
+    if mode in MODES and _finds_releases(ctx):
         offset = next((n for n in UTC_OFFSETS if str(n) == fields.get("utc_offset")), None)
         settings = UpdateSettings(mode, offset)
         await asyncio.to_thread(save_settings, console.files, console.account.directory, settings)

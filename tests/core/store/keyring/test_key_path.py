@@ -3,15 +3,15 @@
 import pytest
 
 from garage_lite.config.key_path import APPLIANCE_MARK, cluster_key_file
+from garage_lite.console_files import SETUP_NAME
 from garage_lite.core.errors import ConfigError
-from garage_lite.web.console.state.wizard_state import FILE_NAME
 
 
 @pytest.mark.parametrize("name", ["garage.toml", "garage.toml.draft"])
 def test_only_an_appliance_keeps_it_beside_its_configuration(tmp_path, name):
-    assert APPLIANCE_MARK == FILE_NAME
+    assert APPLIANCE_MARK == SETUP_NAME
     assert cluster_key_file(None, "/disk/meta", f"{tmp_path}/{name}") is None
-    (tmp_path / FILE_NAME).touch()
+    (tmp_path / SETUP_NAME).touch()
     assert cluster_key_file(None, "/disk/meta", f"{tmp_path}/{name}") == f"{tmp_path}/cluster_keys"
 
 

@@ -6,14 +6,15 @@ import json
 
 import pytest
 
+from garage_lite.console_files import ACCOUNT_NAME
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import SLOW_HASH_BYTES
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
-from garage_lite.web.console.auth.account import ACCOUNT_NAME, NodeAccount
-from garage_lite.web.console.auth.passwords import password_problem
+from garage_lite.core.text.passwords import password_problem
+from garage_lite.web.console.auth.account import NodeAccount
 from garage_lite.web.console.auth.sessions import IDLE_SECONDS_MAX, SESSIONS_MAX, Sessions
 from garage_lite.web.console.auth.setup_code import normalize_code
 from tests.disks.faulty_files import FaultyFiles

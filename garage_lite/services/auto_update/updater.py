@@ -1,0 +1,201 @@
+"""Receives and installs one update at a time, for the console and for automatic updates.
+
+It lasts as long as the process, because an update may be the remedy for a node that does not start.
+No part of a file is stored or run before its signature is verified.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from garage_lite import __version__
+from garage_lite.core.errors import UpdateRefused
+from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.core.ports import Clock, Files
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.privileged.client import PrivilegedClient
+from garage_lite.services.auto_update.methods import PackageUpdate, SingleFileUpdate, UpdateMethod
+from garage_lite.updates import key
+from garage_lite.updates.manifest import (
+    PACKAGE,
+    InstalledVersion,
+    UpdateHeader,
+    is_header_complete,
+    read_header,
+    select_artifact,
+    version_key,
+)
+from garage_lite.updates.program import (
+    CONTAINER_DIRECTORY,
+    InstallKind,
+    installed_as,
+    own_architecture,
+    own_file,
+    require_one_file,
+)
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+
+log = logging.getLogger(__name__)
+
+
+class Updater:
+    def __init__(
+        self, files: Files, directory: str, clock: Clock, privileged: PrivilegedClient | None
+    ) -> None:
+        """`directory` holds the update settings, and a package that waits to be installed."""
+        self.files, self.directory, self._privileged = files, directory, privileged
+        self._runner = WorkerRunner(clock, bool)
+        self.lock = asyncio.Lock()
+        """Held while an update is being received or installed."""
+        self._uploaded = ""
+        """The version of an uploaded update that is complete and correctly signed."""
+        self._failed: tuple[str, str] | None = None
+        """The last version that failed before its trial, and the reason."""
+
+    async def stop(self) -> None:
+        await self._runner.stop()
+
+    def method(self) -> UpdateMethod:
+        """Raises UpdateRefused, which explains how to update this installation instead."""
+        privileged = self._privileged
+        is_packaged = installed_as() is InstallKind.FOLDER
+        if is_packaged and privileged and self.files.exists(privileged.path):
+            return PackageUpdate(self.files, self.directory, privileged)
+        require_one_file()
+        return SingleFileUpdate()
+
+    def require_releases(self) -> None:
+        """Raise UpdateRefused unless this node can find and install releases by itself."""
+        self.method()
+        if not (key.RELEASE_URL and (key.PUBLIC_KEY or key.SECOND_KEY)):
+            raise UpdateRefused(
+                coded("update.no_address", "This build has no update key or no release address.")
+            )
+
+    def finds_releases(self) -> bool:
+        try:
+            self.require_releases()
+        except UpdateRefused:
+            return False
+        return True
+
+    def last_failure(self) -> tuple[str, str] | None:
+        """Return the last version that failed and the reason, unless the node has got past it.
+        Raises OSError."""
+        try:
+            failed = self._failed or self.method().failed()
+            return failed if failed and version_key(failed[0]) > version_key(__version__) else None
+        except UpdateRefused:  # This installation takes no updates, or the record names no version.
+            return None
+
+    def note_failure(self, version: str, reason: str) -> None:
+        self._failed = version, reason
+
+    def forget_failure(self) -> None:
+        self._failed = None
+
+    def forget_upload(self) -> None:
+        """Call this before another file takes its place."""
+        self._uploaded = ""
+
+    async def install(self, version: str) -> str | None:
+        """Install a received version, or return and record why that failed. The caller holds
+        `lock`."""
+        self.forget_failure()
+        try:
+            await self.method().install(version)
+        except (UpdateRefused, OSError) as error:
+            log.error("Version %s was not installed: %s", version, error)
+            self.note_failure(version, str(error))
+            return str(error)
+        return None
+
+    # --- an uploaded file
+
+    async def status(self) -> dict[str, Any]:
+        """`ready` is a version that was uploaded and is waiting to be started. `failed` is the last
+        version that failed to start, with the reason."""
+        method = None
+        with contextlib.suppress(UpdateRefused):
+            method = self.method()
+        is_busy = self.lock.locked()  # An earlier failure is not this attempt's.
+        failed = None if is_busy else await asyncio.to_thread(self.last_failure)
+        return {
+            "form": installed_as().name.lower(),
+            "version": __version__,
+            "takesUpdates": method is not None and bool(key.PUBLIC_KEY or key.SECOND_KEY),
+            "goesBack": method is not None,
+            **_advice(method),
+            "ready": self._uploaded or None,
+            "failed": failed and {"version": failed[0], "why": failed[1]},
+        }
+
+    async def upload(self, read: Callable[[], Awaitable[bytes]]) -> UpdateHeader:
+        """Receive and verify a file. `read` returns b"" at its end. Raises AdminError,
+        UpdateRefused or OSError."""
+        method = self.method()
+        if self.lock.locked():
+            raise AdminError(
+                "OperationAborted", coded("update.busy", "Another update is being uploaded.")
+            )
+        async with self.lock:
+            self.forget_upload()
+            head = await _receive(read, method)
+            self._uploaded = head.manifest.version
+        return head
+
+    async def start_install(self, version: object) -> None:
+        """Install the uploaded version in the background. Raises AdminError for any other."""
+        uploaded = self._uploaded
+        if not uploaded or version != uploaded or self.lock.locked():
+            raise bad_request(coded("update.not_uploaded", "that version was not uploaded"))
+        self.forget_upload()
+
+        async def work() -> None:
+            await self.install(uploaded)
+
+        await self.lock.acquire()
+        self._runner.start_job(Job("Update", work, partial(self._end_install, uploaded)))
+
+    async def _end_install(self, version: str, state: JobState, error: str | None) -> None:
+        if error is not None:
+            self.note_failure(version, error)
+        self.lock.release()
+
+
+def _advice(method: UpdateMethod | None) -> dict[str, str]:
+    """Name the advice for a folder that no package manager may be able to update."""
+    if own_file().startswith(f"{CONTAINER_DIRECTORY}/"):
+        return {"advice": "container"}
+    is_keyless = not (key.PUBLIC_KEY or key.SECOND_KEY)
+    return {"advice": "no_key"} if method and method.form == PACKAGE and is_keyless else {}
+
+
+async def _receive(read: Callable[[], Awaitable[bytes]], method: UpdateMethod) -> UpdateHeader:
+    beginning = b""
+    while not is_header_complete(beginning) and (more := await read()):
+        beginning += more
+    head = read_header(beginning, key.PUBLIC_KEY, key.SECOND_KEY)
+    installed = InstalledVersion(__version__, FORMAT, own_architecture(), method.form)
+    product = select_artifact(head, installed, no_way_back=method.form == PACKAGE)
+    if not head.embedded_name:
+        raise UpdateRefused("This file only describes an update. Choose the larger file.")
+    version = head.manifest.version
+    receiver = await asyncio.to_thread(method.start_receiving, product, version)
+    try:
+        data = beginning[head.length :]
+        while data:
+            await asyncio.to_thread(receiver.write, data)
+            data = await read()
+        path = await asyncio.to_thread(receiver.finish)
+    finally:
+        await asyncio.to_thread(receiver.close)
+    await asyncio.to_thread(method.finish_receiving, path, version, beginning[: head.length])
+    return head
