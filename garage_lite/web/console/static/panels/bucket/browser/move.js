@@ -1,13 +1,12 @@
 // The dialog that renames, moves or copies files and folders. The node does the work, in batches.
-import { errorText, read, request, useQuery } from "../../../api.js";
+import { errorText, request } from "../../../api.js";
 import { Dialog, Field } from "../../../parts/dialog.js";
-import { Icon } from "../../../parts/icon.js";
 import { ErrorNotice, Notice, Spinner } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../../view.js";
-import { nameOf } from "../name.js";
-import { baseName, isFolder, parentOf, useFolder } from "./folder.js";
+import { FolderPicker } from "./folder-picker.js";
+import { baseName, isFolder, parentOf } from "./folder.js";
 
 /** Even with the longest keys, this many files fit into one request. */
 const FILES = 50;
@@ -157,7 +156,8 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
     : t(`browser.${mode}_many`, { n: keys.length });
   return html`<${Dialog} title=${title} close=${close}>
     <form class="stack" hidden=${Boolean(done)} onSubmit=${submit}>
-      ${mode !== "rename" && html`<${Destination} bucket=${bucket} place=${place} setPlace=${setPlace} />`}
+      ${mode !== "rename" && html`<${FolderPicker} bucket=${bucket} place=${place} setPlace=${setPlace} />
+        <${Field} label=${t("browser.subfolder")} name="subfolder" autocomplete="off" />`}
       ${single && html`<${NameField} name=${sanitizeName(oldName)} isFile=${!isFolder(single)} focus=${mode === "rename"} />`}
       ${mode !== "rename" && html`<label class="check"><input type="checkbox" name="replace" />${t("browser.replace")}</label>`}
       ${verb === "move" && ["Enabled", "Suspended"].includes(bucket.versioning) && html`<p class="hint">${t("browser.versions_stay")}</p>`}
@@ -202,26 +202,4 @@ function Progress({ done, verb, busy, error, stop, close }) {
     }
     ${done.failed > done.problems.length && html`<p class="soft">${t("uploads.more", { n: done.failed - done.problems.length })}</p>`}
     <div class="actions"><button class="button primary" onClick=${close}>${t("close")}</button></div>`;
-}
-
-function Destination({ bucket, place, setPlace }) {
-  const { data: buckets = [bucket], error } = useQuery(() => read("ListBuckets"), []);
-  const listed = useFolder(place.bucket, place.folder);
-  const folders = (listed.entries ?? []).filter(({ key }) => isFolder(key));
-  const choice = (folder, icon, text) => html`<li key=${folder}>
-    <button type="button" class="row-link file" onClick=${() => setPlace({ ...place, folder })}><${Icon} name=${icon} /><span>${text}</span></button></li>`;
-  return html`
-    <${Field} label=${t("browser.bucket")} name="bucket">${(attributes) => html`
-      <select ...${attributes} value=${place.bucket} onChange=${(event) => setPlace({ bucket: event.target.value, folder: "" })}>
-        ${buckets.map((each) => html`<option key=${each.id} value=${each.id}>${nameOf(each)}</option>`)}</select>`}<//>
-    <${ErrorNotice} error=${error ?? listed.error} />
-    <div class="field" role="group" aria-labelledby="destination">
-      <p class="label" id="destination">${t("browser.destination", { path: `/${sanitizeName(place.folder)}` })}</p>
-      <ul class="folder-picker">
-        ${place.folder && choice(parentOf(place.folder), "back", t("browser.parent"))}
-        ${folders.map(({ key }) => choice(key, "folder", sanitizeName(baseName(key).slice(0, -1)) || "/"))}
-        ${listed.hasMore && folders.length === listed.entries.length && html`<li><button type="button" class="button small" onClick=${listed.more}>${t("files.more")}</button></li>`}
-        ${listed.reading !== false ? html`<li><${Spinner} /></li>` : !folders.length && !listed.error && html`<li class="soft">${t("browser.no_subfolders")}</li>`}
-      </ul></div>
-    <${Field} label=${t("browser.subfolder")} name="subfolder" autocomplete="off" />`;
 }

@@ -1,0 +1,46 @@
+// Chooses a bucket and a folder in it.
+import { read, useQuery } from "../../../api.js";
+import { Field } from "../../../parts/dialog.js";
+import { Icon } from "../../../parts/icon.js";
+import { ErrorNotice, Spinner } from "../../../parts/status.js";
+import { sanitizeName, t } from "../../../texts.js";
+import { html } from "../../../view.js";
+import { nameOf } from "../name.js";
+import { baseName, isFolder, parentOf, useFolder } from "./folder.js";
+
+const DESTINATION = { bucket: "browser.bucket", folder: "browser.destination" };
+
+/**
+ * `place` is {bucket, folder}, with a bucket's id. `bucket` is offered until all buckets are loaded.
+ * `labels` name the texts of the bucket's field and of the chosen path.
+ */
+export function FolderPicker({ bucket, place, setPlace, labels = DESTINATION }) {
+  const { data: buckets = [bucket], error } = useQuery(() => read("ListBuckets"), []);
+  const listed = useFolder(place.bucket, place.folder);
+  const folders = (listed.entries ?? []).filter(({ key }) => isFolder(key));
+  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  const choice = (folder, icon, text) => html`<li key=${folder}>
+    <button type="button" class="row-link file" onClick=${() => setPlace({ ...place, folder })}>
+      <${Icon} name=${icon} /><span>${text}</span></button></li>`;
+  const hasMore = listed.hasMore && folders.length === listed.entries.length;
+  const isEmpty = listed.reading === false && !folders.length && !listed.error;
+  return html`
+    <${Field} label=${t(labels.bucket)} name="bucket">${(attributes) => html`
+      <select ...${attributes} value=${place.bucket}
+        onChange=${(event) => setPlace({ bucket: event.target.value, folder: "" })}>
+        ${sorted.map((each) => html`<option key=${each.id} value=${each.id}>${nameOf(each)}</option>`)}</select>`}<//>
+    <${ErrorNotice} error=${error ?? listed.error} />
+    <div class="field" role="group" aria-labelledby="destination">
+      <p class="label" id="destination">${t(labels.folder, { path: `/${sanitizeName(place.folder)}` })}</p>
+      <ul class="folder-picker">
+        ${place.folder && choice(parentOf(place.folder), "back", t("browser.parent"))}
+        ${folders.map(({ key }) => choice(key, "folder", sanitizeName(baseName(key).slice(0, -1)) || "/"))}
+        ${
+          hasMore &&
+          html`<li><button type="button" class="button small" onClick=${listed.more}>
+            ${t("files.more")}</button></li>`
+        }
+        ${listed.reading !== false && html`<li><${Spinner} /></li>`}
+        ${isEmpty && html`<li class="soft">${t("browser.no_subfolders")}</li>`}
+      </ul></div>`;
+}
