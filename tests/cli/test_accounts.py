@@ -31,6 +31,7 @@ def test_the_commands(node, capsys, tmp_path):
         assert "${aws:username}" in run(holder)
         run(f"{holder} --delete")
         assert "no identity policy" in run(holder, 1)
+    assert "alice is logged out everywhere" in run("account log-out ALICE")
     assert "admin-token" not in run("account disable alice") + run("account deny alice --admin")
     assert re.search(r"alice +member +disabled", run("account list"))
     assert "invited" in run("account enable alice")

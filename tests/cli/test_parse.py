@@ -29,7 +29,7 @@ bucket policy/public/block-public-access/object-acls
 bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status/purge-writes
 bucket object-lock/max-retention/vault/grant-prefix/remove-preset
 key list/info/create/rename/set/delete/delete-expired/allow/deny/import/export-env/policy
-account list/info/create/allow/deny/policy/reset/disable/enable/delete
+account list/info/create/allow/deny/policy/reset/log-out/disable/enable/delete
 admin-token list/info/create/rename/set/delete/delete-expired
 worker list/info/get/set
 block list-errors/info/retry-now/purge

@@ -101,3 +101,21 @@ def test_admin_counts_as_an_administrator_on_every_node_while_its_own_is_up(tmp_
         with pytest.raises(AssertionError, match="last administrator"):
             second.asked("DeleteAccount", {"name": "boss"})
         assert second.asked("UpdateAccount", disable)["state"] == "disabled"
+
+
+def test_logging_out_other_devices_reaches_every_node_also_one_that_was_down(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with process_cluster(tmp_path, count=3) as cluster:
+        cluster.start()
+        first, second, third = cluster.nodes
+        ann, phones = new_member(first, "ann"), [Visitor(node) for node in cluster.nodes]
+        assert {each.log_in("ann", remember="yes").status for each in phones} == {303}
+        assert ann.ask("GET", "/api/session")["inCluster"]
+        assert len(ann.ask("GET", "/api/sessions")) == 2
+        third.kill()
+        ann.ask("DELETE", "/api/sessions/all")
+        third.start()
+        cluster.until(lambda: third.connections() == 2)
+        assert [each.status for each in (ann, *phones)] == [200, 401, 401, 401]
+        second.cli("account", "log-out", "ann")
+        assert ann.status == 401

@@ -47,6 +47,12 @@ COMMANDS: Final = (
         run="remote.account:reset",
     ),
     command(
+        "account log-out",
+        "End an account's console logins on every node",
+        _NAME,
+        run="remote.account:log_out",
+    ),
+    command(
         "account disable",
         "End an account's logins, and stop its keys and share links",
         _NAME,

@@ -88,6 +88,11 @@ async def reset(context: Context, api: Api) -> None:
     _print(await _call(context, api, "ResetAccount"))
 
 
+async def log_out(context: Context, api: Api) -> None:
+    name = printable((await _call(context, api, "EndAccountLogins"))["name"])
+    print(f"{name} is logged out everywhere. The password, keys and share links still work.")
+
+
 async def disable(context: Context, api: Api) -> None:
     account = await _call(context, api, "UpdateAccount", disabled=True)
     _print(account)

@@ -162,6 +162,28 @@ class Accounts:
                 )
             ) from error
 
+    async def end_logins(self, account: Account, *, is_own: bool = False) -> Account:
+        """End the account's console sessions, if need be only on the nodes that are online.
+
+        If the request `is_own`, it raises NoSuchAccount when its own session has been ended since.
+        """
+
+        def change(now: Account, stamp: int) -> Account:
+            if is_own and now.login_stamp != account.login_stamp:
+                raise NoSuchAccount
+            return now.with_logins_ended()
+
+        try:
+            return await self.change(account, change, is_urgent=True)
+        except QuorumNotReached as error:
+            raise Unavailable(
+                coded(
+                    "account.logins_unconfirmed",
+                    "Too few nodes are online, so some logins may still work. Repeat this when the"
+                    " other nodes are back.",
+                )
+            ) from error
+
     async def is_last_administrator(self, account: Account) -> bool:
         """Return whether there is no other active administrator, counting each node's `admin`."""
         if self._has_other_admin(self._tables.latest(), account):

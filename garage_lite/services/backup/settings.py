@@ -108,6 +108,8 @@ def _without_sessions(account: bytes | None) -> bytes | None:
     if account is None:
         return None
     try:
-        return json.dumps({**json.loads(account), "sessions": []}).encode()
+        kept = {**json.loads(account), "sessions": []}
+        kept.pop("remembered", None)
+        return json.dumps(kept).encode()
     except (ValueError, TypeError) as error:
         raise BackupFailed(f"The console's {ACCOUNT_NAME} is damaged: {error}.") from error

@@ -18,6 +18,7 @@ from garage_lite.web.console.handlers import (
     home,
     host,
     login,
+    logins,
     pairing,
     pairing_server,
     profile,
@@ -59,6 +60,7 @@ _OBJECTS: Final = (archive, browse, download, links, move, share, sorted_listing
 MODULES: Final = (
     home,
     login,
+    logins,
     welcome,
     profile,
     *_SETUP,

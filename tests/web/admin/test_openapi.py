@@ -214,7 +214,7 @@ async def _accounts(answers: Answers) -> None:
     await answers.do("ListAccounts")
     await answers.do("DenyBucketAccount", ann | {"bucketId": bucket})
     await answers.do("SetAccountAdministrator", ann | {"enabled": False})
-    for name in ("GetAccountInfo", "ResetAccount", "DeleteAccount"):
+    for name in ("GetAccountInfo", "EndAccountLogins", "ResetAccount", "DeleteAccount"):
         await answers.do(name, ann)
 
 

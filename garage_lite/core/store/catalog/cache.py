@@ -12,6 +12,7 @@ something does not exist.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -50,6 +51,8 @@ class CatalogCache:
         self._cluster_settings: dict[str, Setting] = {}
         self._local_names: dict[str, set[str]] = {}
         """Maps a name to the ids of the keys that have, or had, it as a local alias."""
+        self.on_account: Callable[[], None] | None = None
+        """Called after the row of an account has changed."""
 
     @classmethod
     async def load(cls, tables: TableCoordinator) -> CatalogCache:
@@ -134,6 +137,8 @@ class CatalogCache:
         row = Account.decode(value)
         known = self._accounts.get(name)
         self._accounts[name] = row.merge(known) if known else row
+        if self.on_account is not None:
+            self.on_account()
 
     def _refresh_token(self, token_id: str, value: bytes | None) -> None:
         if value is None:

@@ -114,6 +114,14 @@ async def reset_account(context: AdminContext, fields: AdminFields) -> Any:
     return await _with_invitation(context, account, code)
 
 
+@changes("EndAccountLogins", password=False)
+async def end_logins(context: AdminContext, fields: AdminFields) -> Any:
+    account = _named(context, fields)
+    if account.is_admin:
+        await fields.authorize(_FULL_ACCESS)
+    return await account_json(context, await context.accounts.end_logins(account))
+
+
 @changes("DeleteAccount", password=True)
 async def delete_account(context: AdminContext, fields: AdminFields) -> Any:
     await context.accounts.delete(_named(context, fields))

@@ -1,12 +1,14 @@
 """A node's own administrator, and the sessions of everyone who is logged in on this node.
 
-    console.json   mode 0600: {"password": "$argon2id$...", "sessions": [...], "secondFactor"}
+    console.json   mode 0600: {"password": "$argon2id$...", "sessions": [...], "secondFactor",
+                   "remembered": [the ids of the remembered sessions in both files]}
     sessions.json  mode 0600: the sessions of named accounts, which a release without accounts
                    must not take for the administrator's
     setup-code     mode 0600: the code needed to set a password; exists while there is none
     reset-admin    written by `garage-lite reset-admin`: a new code; invalidates the password
 
-Every change is durable before the response is sent.
+Every change is durable before the response is sent. A release that does not know "remembered" takes
+those sessions for ordinary ones, so it can still end them.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import hmac
 import json
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME
@@ -39,6 +42,7 @@ _FILE_BYTES_MAX: Final = 64 * KIB
 SESSION_WRITE_SECONDS: Final = 2.0
 """How long a login waits for its session to be durable."""
 _SESSION_WRITES_MAX: Final = 64
+_RETRY_SECONDS: Final = 60
 
 
 class NodeAccount:
@@ -59,8 +63,9 @@ class NodeAccount:
         self._session_writes = TaskSet()
         self._password: str | None = None
         self.second_factor: SecondFactor | None = None
-        self._sessions = Sessions(self._load_named())
-        self._load()
+        self._sessions = self._load(self._load_named())
+        self._started_us = clock.monotonic_us()
+        self._retry_at_s = 0
 
     @property
     def is_claimed(self) -> bool:
@@ -76,16 +81,18 @@ class NodeAccount:
     def password_hash(self) -> str | None:
         return self._password
 
-    def _load(self) -> None:
+    def _load(self, named: list[LoginSession]) -> Sessions:
         path = f"{self.directory}/{ACCOUNT_NAME}"
         try:
             text = read_whole(self._files, path, _FILE_BYTES_MAX)
-            if text is not None:
-                found = json.loads(text)
-                self._password = found["password"]
-                self.second_factor = found.get("secondFactor")
-                stored = [*found["sessions"], *self._sessions.as_json(named=True)]
-                self._sessions = Sessions(LoginSession(**each) for each in stored)
+            if text is None:
+                return Sessions(named)
+            found = json.loads(text)
+            self._password = found["password"]
+            self.second_factor = found.get("secondFactor")
+            stored = [*(LoginSession(**each) for each in found["sessions"]), *named]
+            remembered = set(found.get("remembered", ()))
+            return Sessions(replace(each, is_remembered=each.id in remembered) for each in stored)
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise DataDirError(
                 f"{path} can't be read ({error}): remove it, then set a new password with the"
@@ -95,7 +102,8 @@ class NodeAccount:
     def _load_named(self) -> list[LoginSession]:
         try:
             text = read_whole(self._files, f"{self.directory}/{SESSIONS_NAME}", 2 * MIB)
-            return [LoginSession(**each) for each in json.loads(text or "[]") if each["account"]]
+            found = [LoginSession(**each) for each in json.loads(text or "[]")]
+            return [each for each in found if each.account and each.id]
         except (OSError, ValueError, KeyError, TypeError) as error:
             log.warning("%s can't be read, so members must log in again: %s", SESSIONS_NAME, error)
             return []
@@ -208,14 +216,23 @@ class NodeAccount:
 
     # --- sessions
 
-    async def log_in(self, address: str, agent: str, account: str = "", stamp: int = 0) -> str:
+    async def log_in(
+        self,
+        address: str,
+        agent: str,
+        account: str = "",
+        stamp: int = 0,
+        *,
+        is_remembered: bool = False,
+    ) -> str:
         """Create a session and return its cookie value. Raises OSError.
 
         The session is durable on return, unless the disk is full or slow. The owner must be able
         to log in in order to free it, or to learn that it hangs.
         """
         token = self._entropy.token(TOKEN_BYTES)
-        self._sessions.begin(token, self._now_s(), address, agent, account, stamp)
+        login = token, self._now_s(), address, agent, account, stamp
+        self._sessions.begin(*login, is_remembered=is_remembered, uptime_s=self._uptime_s())
         await self._store_new_session()
         return token.hex()
 
@@ -240,25 +257,60 @@ class NodeAccount:
             log.warning("The disk is full, so a restart will end the new console session.")
 
     def session(self, cookie: str) -> LoginSession | None:
-        return self._sessions.find(cookie, self._now_s())
+        """Return the cookie's session and mark it as used. This never waits for the disk."""
+        found = self._sessions.find(cookie, self._now_s(), self._uptime_s())
+        if self._sessions.needs_saving and self._uptime_s() >= self._retry_at_s:
+            self._store_later()
+        return found
 
     def sessions(self, account: str = "") -> list[LoginSession]:
-        return [each for each in self._sessions.active(self._now_s()) if each.account == account]
+        active = self._sessions.active(self._now_s(), self._uptime_s())
+        return [each for each in active if each.account == account]
 
-    async def end_session(self, id: str) -> bool:
-        """End a session and return whether it existed. Raises OSError."""
-        found = self._sessions.end(id)
-        await self._store()
-        return found
+    def idle_s(self, session: LoginSession) -> int:
+        return session.idle_s(self._now_s(), self._uptime_s())
+
+    async def end_sessions(self, is_ended: Callable[[LoginSession], bool]) -> None:
+        """End sessions durably. Raises OSError; they have then ended too, and later requests repeat
+        the write."""
+        if self._sessions.end(is_ended):
+            await self._store()
+
+    async def end_session(self, id: str) -> None:
+        await self.end_sessions(lambda each: each.id == id)
+
+    def discard_sessions(self, is_ended: Callable[[LoginSession], bool]) -> None:
+        """Remove sessions that are refused already. That becomes durable shortly afterwards."""
+        if self._sessions.end(is_ended):
+            self._store_later()
+
+    def _store_later(self) -> None:
+        if len(self._session_writes) < _SESSION_WRITES_MAX:
+            self._sessions.needs_saving = False
+            self._session_writes.spawn(self._store_or_warn())
+
+    async def _store_or_warn(self) -> None:
+        try:
+            await self._store()
+        except OSError as error:
+            log.warning("The console's sessions can't be saved: %s", error)
 
     # --- files
 
     def _now_s(self) -> int:
         return self._clock.now_us() // 1_000_000
 
+    def _uptime_s(self) -> int:
+        return (self._clock.monotonic_us() - self._started_us) // 1_000_000
+
     async def _store(self) -> None:
         async with self._writing:
-            await self._save()
+            try:
+                await self._save()
+            except OSError:
+                self._sessions.needs_saving = True
+                self._retry_at_s = self._uptime_s() + _RETRY_SECONDS
+                raise
 
     async def _save(self) -> None:
         named = self._sessions.as_json(named=True)
@@ -269,6 +321,8 @@ class NodeAccount:
         kept: dict[str, object] = {"password": self._password, "sessions": self._sessions.as_json()}
         if self.second_factor is not None:
             kept["secondFactor"] = self.second_factor
+        if remembered := self._sessions.remembered_ids():
+            kept["remembered"] = remembered
         await asyncio.to_thread(self._write, ACCOUNT_NAME, json.dumps(kept))
 
     def _read(self, name: str) -> str | None:

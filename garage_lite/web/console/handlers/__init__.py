@@ -5,7 +5,8 @@ audit            the names in audit entries, and the log's endpoint
 login            login, logout and language
 credentials      checks of sessions, passwords and second factors
 welcome          the link by which a new member sets a password
-profile          the user's own sessions, password and second factor
+logins           the list of the user's logins, and ending them
+profile          the user's own password and second factor
 member_operations  enforces what an operation's declaration lets a member do
 endpoints        URLs of the S3 and website endpoints
 snippets         configuration snippets for applications

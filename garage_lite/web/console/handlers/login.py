@@ -1,7 +1,8 @@
 """Login and logout, and the choice of language.
 
 GET    /login      the form, which posts {name, password} to the same path. Without a name, the
-                   password is the node's own. A second form posts {name, ticket, code}.
+                   password is the node's own. A second form posts {name, ticket, code}. With
+                   `remember`, the session is that of a remembered device.
 POST   /logout
 POST   /language
 """
@@ -10,6 +11,8 @@ from __future__ import annotations
 
 import hmac
 import math
+from collections.abc import Mapping
+from functools import partial
 from html import escape
 from typing import Final
 
@@ -17,7 +20,7 @@ from aiohttp import web
 
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded, typed_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX
+from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX, REMEMBERED_AGE_SECONDS_MAX
 from garage_lite.web.console.handlers.credentials import (
     Attempt,
     is_password,
@@ -34,6 +37,7 @@ from garage_lite.web.console.state.context import (
 )
 from garage_lite.web.console.state.page import (
     button,
+    checkbox,
     document,
     field,
     notice,
@@ -60,36 +64,48 @@ async def show_login(ctx: RequestContext) -> web.StreamResponse:
 async def log_in(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     name, account, unknown = typed_name(fields.get("name", "")[:1000]), None, ""
+    remember = wants_remembering(fields)
+    form = partial(_form, ctx, name, remember)
     if folded(name) not in ("", NODE_ADMIN):
         try:
             await require_accounts(ctx)
         except AdminError as error:
-            return _form(ctx, name, above=notice(error.message, "bad"), status=503)
+            return form(above=notice(error.message, "bad"), status=503)
         account = ctx.node.admin.catalog.account_named(name)
         if account is None:
             account, unknown = Account(name, 0), name
     attempt = Attempt(ctx, account, unknown)
     if not attempt.is_allowed:
-        return _refused(ctx, name, attempt)
+        return _refused(ctx, name, remember, attempt)
     if "ticket" in fields:
         if not _has_ticket(ctx, account, fields["ticket"]):
-            return _form(ctx, name, above=notice(ctx.t("welcome.too_late"), "bad"), status=403)
+            return form(above=notice(ctx.t("welcome.too_late"), "bad"), status=403)
     elif not await is_password(ctx, account, fields.get("password", "")):
-        return _refused(ctx, name, attempt)
+        return _refused(ctx, name, remember, attempt)
     if account is not None and not account.is_active:
-        return _form(ctx, name, above=notice(ctx.t("welcome.disabled"), "bad"), status=403)
+        return form(above=notice(ctx.t("welcome.disabled"), "bad"), status=403)
     if second_factor_of(ctx, account) is not None:
         if "code" not in fields:
             attempt.succeeded()
-            return _code_form(ctx, name, fields.get("ticket") or _new_ticket(ctx, account))
+            ticket = fields.get("ticket") or _new_ticket(ctx, account)
+            return _code_form(ctx, name, remember, ticket)
         if not await use_code(ctx, account, fields["code"]):
             ticket = fields.get("ticket") or _new_ticket(ctx, account)
-            return _code_form(ctx, name, ticket, wrong_code_text(ctx))
+            return _code_form(ctx, name, remember, ticket, wrong_code_text(ctx))
     attempt.succeeded()
     ctx.console.pending_logins.pop(_state_of(ctx, account)[0], None)
     response = see_other("/")
-    await start_session(ctx, response, account)
+    await start_session(ctx, response, account, is_remembered=remember)
     return response
+
+
+def wants_remembering(fields: Mapping[str, str]) -> bool:
+    return fields.get("remember", "").lower() in ("yes", "on", "true", "1")
+
+
+def remember_field(ctx: RequestContext, checked: bool) -> str:
+    box = checkbox("remember", ctx.t("login.remember"), checked=checked)
+    return f'<div>{box}<p class="hint">{escape(ctx.t("login.remember_hint"))}</p></div>'
 
 
 def _state_of(ctx: RequestContext, account: Account | None) -> tuple[str, object]:
@@ -117,20 +133,24 @@ def _has_ticket(ctx: RequestContext, account: Account | None, given: str) -> boo
 
 
 async def start_session(
-    ctx: RequestContext, response: web.StreamResponse, account: Account | None = None
+    ctx: RequestContext,
+    response: web.StreamResponse,
+    account: Account | None = None,
+    *,
+    is_remembered: bool = False,
 ) -> None:
     """Log the browser in with a new token, ending any session that it had. Raises OSError."""
     # Nothing is awaited before the session exists, so that a new second factor can't miss it.
-    agent = ctx.request.headers.get("User-Agent", "")
+    address, agent = ctx.request.remote or "", ctx.request.headers.get("User-Agent", "")
     named = ("", 0) if account is None else (account.id, account.login_stamp)
-    token = await ctx.console.account.log_in(ctx.request.remote or "", agent, *named)
+    token = await ctx.console.account.log_in(address, agent, *named, is_remembered=is_remembered)
     if ctx.session is not None:
         await ctx.console.account.end_session(ctx.session.id)
     ctx.session, ctx.account = ctx.console.account.session(token), account
     response.set_cookie(
         SESSION_COOKIE,
         token,
-        max_age=AGE_SECONDS_MAX,
+        max_age=REMEMBERED_AGE_SECONDS_MAX if is_remembered else AGE_SECONDS_MAX,
         path="/",
         httponly=True,
         samesite="Strict",
@@ -165,31 +185,40 @@ async def choose_language(ctx: RequestContext) -> web.StreamResponse:
     return response
 
 
-def _refused(ctx: RequestContext, name: str, attempt: Attempt) -> web.Response:
+def _refused(ctx: RequestContext, name: str, remember: bool, attempt: Attempt) -> web.Response:
     if wait := attempt.wait_seconds():
-        return _form(ctx, name, above=pause_notice(ctx, wait), status=429)
+        return _form(ctx, name, remember, above=pause_notice(ctx, wait), status=429)
     key = "welcome.wrong" if name or has_accounts(ctx) else "login.wrong"
-    return _form(ctx, name, wrong=ctx.t(key), status=403)
+    return _form(ctx, name, remember, wrong=ctx.t(key), status=403)
 
 
 def has_accounts(ctx: RequestContext) -> bool:
     return ctx.console.node is not None and bool(ctx.node.admin.catalog.accounts())
 
 
-def _code_form(ctx: RequestContext, name: str, ticket: str, wrong: str = "") -> web.Response:
+def _code_form(
+    ctx: RequestContext, name: str, remember: bool, ticket: str, wrong: str = ""
+) -> web.Response:
     t, typing = ctx.t, 'required autofocus autocomplete="one-time-code" spellcheck="false"'
     body = (
         '<form class="card stack" method="post" action="/login">'
         f'<input type="hidden" name="name" value="{escape(name)}">'
         f'<input type="hidden" name="ticket" value="{escape(ticket)}">'
         + field("code", t("welcome.code"), typing, hint=t("welcome.code_hint"), wrong=wrong)
+        + remember_field(ctx, remember)
         + f"{button(t('login.button'))}</form>"
     )
     return document(ctx, t("login.title"), body, status=403 if wrong else 200, scripts=["login.js"])
 
 
 def _form(
-    ctx: RequestContext, name: str = "", *, wrong: str = "", above: str = "", status: int = 200
+    ctx: RequestContext,
+    name: str = "",
+    remember: bool = False,
+    *,
+    wrong: str = "",
+    above: str = "",
+    status: int = 200,
 ) -> web.Response:
     """The name is only asked for if there are named accounts. `above` is markup."""
     t, name_field, for_members = ctx.t, "", ""
@@ -208,6 +237,7 @@ def _form(
             'type="password" required autofocus autocomplete="current-password"',
             wrong=wrong,
         )
+        + remember_field(ctx, remember)
         + button(t("login.button"))
         + f"<details><summary>{escape(t('login.forgot'))}</summary>{for_members}"
         f"<p>{escape(t('login.reset'))}</p><pre>garage-lite reset-admin</pre>"

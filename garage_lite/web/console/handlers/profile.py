@@ -1,8 +1,6 @@
-"""The logged-in user's own account: its sessions, password and second factor.
+"""The logged-in user's own account: its password and second factor.
 
 GET    /api/session         {"id", "name", "administrator", "language", "version", "hostname", ...}
-GET    /api/sessions        the user's logged-in browsers on this node
-DELETE /api/sessions/<id>   end one session; "all" ends all except the current one
 POST   /api/password        {"old", "new"}: end all sessions and start a new one for the caller
 GET    /api/password-operations   the Admin API operations that need the password again
 GET    /api/second-factor   a new secret, which is not stored yet
@@ -20,8 +18,6 @@ from urllib.parse import quote
 from aiohttp import web
 
 from garage_lite import __version__
-from garage_lite.core.errors import Unavailable
-from garage_lite.core.model.accounts import Account
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.passwords import password_problem
 from garage_lite.web.admin.handlers.accounts import account_json
@@ -33,7 +29,6 @@ from garage_lite.web.console.auth.second_factor import (
     new_recovery_codes,
     new_secret,
 )
-from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.handlers.credentials import (
     hash_password,
     require_code,
@@ -43,6 +38,7 @@ from garage_lite.web.console.handlers.credentials import (
     wrong_code_text,
 )
 from garage_lite.web.console.handlers.login import start_session
+from garage_lite.web.console.handlers.logins import keep_logged_in
 from garage_lite.web.console.state.context import (
     SESSION_COOKIE,
     AccessLevel,
@@ -64,44 +60,12 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             or ctx.node.admin.catalog.identity(ctx.account_id).creates_buckets,
             "recoveryCodes": factor and len(factor["recovery"]),
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
+            "inCluster": node is not None and not node.admin.storage.tables.single_node,
             "language": ctx.language,
             "version": __version__,
             "hostname": None if node is None else node.admin.facts.hostname,
         }
     )
-
-
-def _own_sessions(ctx: RequestContext) -> list[LoginSession]:
-    assert ctx.session is not None
-    found = ctx.console.account.sessions(ctx.session.account)
-    return [each for each in found if each.stamp == ctx.session.stamp]
-
-
-async def list_sessions(ctx: RequestContext) -> web.StreamResponse:
-    assert ctx.session is not None
-    return as_json(
-        [
-            {
-                "id": session.id,
-                "since": session.since_s,
-                "seen": session.seen_s,
-                "address": session.address,
-                "browser": session.agent,
-                "current": session.id == ctx.session.id,
-            }
-            for session in _own_sessions(ctx)
-        ]
-    )
-
-
-async def end_session(ctx: RequestContext) -> web.StreamResponse:
-    assert ctx.session is not None
-    wanted, own = ctx.path_params["id"], {each.id for each in _own_sessions(ctx)}
-    if wanted != "all" and wanted not in own:
-        raise AdminError("NoSuchKey", coded("login.no_session", "There is no such session."))
-    for each in own - {ctx.session.id} if wanted == "all" else [wanted]:
-        await ctx.console.account.end_session(each)
-    return as_json({})
 
 
 async def list_password_operations(ctx: RequestContext) -> web.StreamResponse:
@@ -125,7 +89,8 @@ async def change_password(ctx: RequestContext) -> web.StreamResponse:
         hashed = await hash_password(ctx, new)
         account = await ctx.node.admin.accounts.set_own(account, password=hashed)
     response = as_json({})
-    await start_session(ctx, response, account)
+    assert ctx.session is not None
+    await start_session(ctx, response, account, is_remembered=ctx.session.is_remembered)
     return response
 
 
@@ -167,33 +132,16 @@ async def _set_second_factor(ctx: RequestContext, factor: SecondFactor | None) -
     elif factor is None:
         await ctx.node.admin.accounts.set_own(ctx.account, second_factor=None)
     else:
-        await _add_to_account(ctx, ctx.account, ctx.session, factor)
-
-
-async def _add_to_account(
-    ctx: RequestContext, account: Account, session: LoginSession, factor: SecondFactor
-) -> None:
-    """The change ends all of the account's sessions, so this one gets the new stamp."""
-    console, admin = ctx.console, ctx.node.admin
-    stamp = console.next_stamps[session.id] = account.with_logins_ended().login_stamp
-    try:
-        await admin.accounts.set_own(account, second_factor=factor)
-    except Unavailable:
-        # The change may have taken effect, and the user's app has the secret.
-        now = admin.catalog.account(account.id)
-        if now is not None and now.settings.get("second_factor") == factor:
-            await console.account.continue_session(session, stamp)
-        raise
-    else:
-        await console.account.continue_session(session, stamp)
-    finally:
-        console.next_stamps.pop(session.id, None)
+        account, accounts = ctx.account, ctx.node.admin.accounts
+        await keep_logged_in(
+            ctx,
+            lambda: accounts.set_own(account, second_factor=factor),
+            lambda now: now.settings.get("second_factor") == factor,
+        )
 
 
 ROUTES: Final = (
     Route("GET", "/api/session", show_session, AccessLevel.MEMBER),
-    Route("GET", "/api/sessions", list_sessions, AccessLevel.MEMBER),
-    Route("DELETE", "/api/sessions/{id}", end_session, AccessLevel.MEMBER),
     Route("POST", "/api/password", change_password, AccessLevel.MEMBER),
     Route("GET", "/api/password-operations", list_password_operations),
     Route("GET", "/api/second-factor", offer_secret, AccessLevel.MEMBER),

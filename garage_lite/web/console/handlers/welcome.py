@@ -19,7 +19,7 @@ from garage_lite.web.console.handlers.credentials import (
     require_accounts,
     typed_password,
 )
-from garage_lite.web.console.handlers.login import start_session
+from garage_lite.web.console.handlers.login import remember_field, start_session, wants_remembering
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import (
     button,
@@ -40,19 +40,19 @@ async def set_password(ctx: RequestContext) -> web.StreamResponse:
     fields, account = await ctx.form(), await _invited(ctx)
     if not isinstance(account, Account):
         return account
-    password = typed_password(fields.get("password", ""))
+    password, remember = typed_password(fields.get("password", "")), wants_remembering(fields)
     names = [*ctx.console.origin_check.names, account.name.lower()]
     if (problem := password_problem(password, names)) is not None:
-        return _form(ctx, account, password=ctx.t(f"password.{problem}"))
+        return _form(ctx, account, remember, password=ctx.t(f"password.{problem}"))
     if typed_password(fields.get("again", password)) != password:
-        return _form(ctx, account, again=ctx.t("welcome.differs"))
+        return _form(ctx, account, remember, again=ctx.t("welcome.differs"))
     hashed = await hash_password(ctx, password)
     try:
         account = await ctx.node.admin.accounts.set_own(account, invitation=None, password=hashed)
     except NoSuchAccount:
         return _refusal(ctx, notice(ctx.t("welcome.invalid"), "bad"), 404)
     response = see_other("/")
-    await start_session(ctx, response, account)
+    await start_session(ctx, response, account, is_remembered=remember)
     return response
 
 
@@ -78,7 +78,11 @@ def _refusal(ctx: RequestContext, markup: str, status: int) -> web.Response:
 
 
 def _form(
-    ctx: RequestContext, account: Account, password: str = "", again: str = ""
+    ctx: RequestContext,
+    account: Account,
+    remember: bool = False,
+    password: str = "",
+    again: str = "",
 ) -> web.Response:
     """`password` and `again` are the errors of those fields."""
     t, here = ctx.t, str(ctx.request.rel_url)
@@ -90,6 +94,7 @@ def _form(
         + field("name", t("welcome.name"), name, hint=t("welcome.name_hint"))
         + field("password", t("settings.password_new"), secret, hint=rule, wrong=password)
         + field("again", t("welcome.again"), secret, wrong=again)
+        + remember_field(ctx, remember)
         + f'<p class="hint">{escape(t("welcome.trust"))}</p>{button(t("welcome.button"))}</form>'
     )
     title, status = t("welcome.title", name=account.name), 400 if password or again else 200

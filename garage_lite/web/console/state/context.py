@@ -136,7 +136,7 @@ class Console:
         self.unsaved_factors: dict[str, tuple[SecondFactor | None, SecondFactor]] = {}
         """By account id, a stored second factor and what it is after the codes used here."""
         self.next_stamps: dict[str, int] = {}
-        """By id, for a session that is adding a second factor, its account's next `login_stamp`.
+        """By id, for a session that is ending the other ones, its account's next `login_stamp`.
         The page's other requests must not fail while the nodes store the change."""
         self.last_administrators: dict[str, Account] = {}
         """While the node is stopped, those who may follow its repair or a move of its data."""
@@ -171,11 +171,27 @@ class Console:
     def running(self, node: AttachedNode) -> Iterator[None]:
         """Attach `node` to the console for the duration of the block."""
         self.node, self.last_administrators = node, {}
+        self._discard_ended_sessions()
+        node.admin.catalog.on_account = self._discard_ended_sessions
         try:
             yield
         finally:
+            node.admin.catalog.on_account = None
             self.node, accounts = None, node.admin.catalog.accounts()
             self.last_administrators = {each.id: each for each in accounts if each.is_admin}
+
+    def _discard_ended_sessions(self) -> None:
+        """Remove the sessions that a change of their account has ended. They would otherwise work
+        again after an earlier state of the account is restored from a backup or a snapshot."""
+        assert self.node is not None
+        catalog = self.node.admin.catalog
+
+        def is_ended(session: LoginSession) -> bool:
+            if (account := catalog.account(session.account)) is None:
+                return catalog.has_deleted_account(session.account)
+            return account.login_stamp not in (session.stamp, self.next_stamps.get(session.id))
+
+        self.account.discard_sessions(is_ended)
 
     @property
     def now_s(self) -> float:

@@ -42,7 +42,8 @@ _BACKUP_SETTINGS: Final = """
 """
 _SERVER_RENDERED: Final = """
     claim.far claim.intro claim.no_code claim.password claim.taken claim.way claim.wrong
-    login.forgot login.reset login.wait login.wrong storage.backup_source storage.broken
+    login.forgot login.remember login.reset login.wait login.wrong
+    storage.backup_source storage.broken
     storage.has_node storage.holds storage.intro storage.no_ storage.occupied storage.permission
 """
 DEFERRED_TEXTS: Final = (

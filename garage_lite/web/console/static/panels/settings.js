@@ -2,11 +2,11 @@
 import { read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { PageLinks, pageOf } from "../parts/page-links.js";
-import { QueryResult, Tag } from "../parts/status.js";
+import { QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
-import { reloadAfter, toast } from "../parts/toasts.js";
+import { toast } from "../parts/toasts.js";
 import { to } from "../router.js";
-import { chooseLanguage, currentLanguage, LANGUAGES, relative, t } from "../texts.js";
+import { chooseLanguage, currentLanguage, LANGUAGES, t } from "../texts.js";
 import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { Alerts } from "./settings/alerts.js";
@@ -22,10 +22,10 @@ import { DynamicDns } from "./settings/dynamic-dns.js";
 import { Friends } from "./settings/friends.js";
 import { Host } from "./settings/host.js";
 import { Kit } from "./settings/kit.js";
+import { Logins } from "./settings/logins.js";
 import { Addresses, Maintenance } from "./settings/maintenance.js";
 import { NewBuckets } from "./settings/new-buckets.js";
 import { NotificationTargets } from "./settings/notification-targets.js";
-import { SecondFactor } from "./settings/second-factor.js";
 import { AutoUpdate } from "./settings/auto-update.js";
 import { Update } from "./settings/update.js";
 
@@ -90,30 +90,6 @@ function Password() {
     ${open && html`<${FormDialog} title=${t("settings.password_change")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
       <${Field} label=${t("settings.password_old")} name="current" type="password" required autofocus autocomplete="current-password" />
       <${Field} label=${t("settings.password_new")} hint=${t("settings.password_rule")} name="password" type="password" required minlength="10" autocomplete="new-password" /><//>`}</section>`;
-}
-
-/** Adding a second factor ends the other sessions, so their list is loaded again. */
-function Logins() {
-  const result = useQuery(() => request("/api/sessions"), []);
-  return html`<${SecondFactor} added=${result.reload} /><${Sessions} result=${result} />`;
-}
-
-function Sessions({ result }) {
-  const end = (id) => reloadAfter(request(`/api/sessions/${id}`, { method: "DELETE" }), result.reload, t("sessions.ended"));
-  return html`<section class="card stack"><div><h2>${t("sessions.title")}</h2><p class="hint">${t("sessions.hint")}</p></div>
-    <${QueryResult} result=${result}>${(sessions) => html`<ul class="names">${sessions.map((session) => html`<li key=${session.id}>
-      <span><strong>${browserOf(session.browser)}</strong> ${session.current && html`<${Tag} kind="good">${t("sessions.this")}<//>`}<br />
-        <span class="soft small-text">${session.address} · ${relative(session.seen - Date.now() / 1000)}</span></span>
-      ${!session.current && html`<button class="button small" onClick=${() => end(session.id)}>${t("sessions.end")}</button>`}</li>`)}</ul>`}<//>
-    <form method="post" action="/logout"><button class="button">${t("sessions.log_out")}</button></form></section>`;
-}
-
-/** Summarize a User-Agent header, for example as "Firefox, Linux". */
-export function browserOf(agent) {
-  const names = { Edg: "Edge", OPR: "Opera", Firefox: "Firefox", Chrome: "Chrome", Safari: "Safari" };
-  const systems = { Android: "Android", iPhone: "iPhone", iPad: "iPad", Windows: "Windows", "Mac OS": "macOS", Linux: "Linux" };
-  const found = [names, systems].map((known) => known[Object.keys(known).find((word) => agent.includes(word))]);
-  return found.filter(Boolean).join(", ") || agent.slice(0, 40) || "–";
 }
 
 function About() {

@@ -6,6 +6,7 @@ import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
+import { toast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { user } from "../../user.js";
@@ -16,6 +17,7 @@ import { IdentityPolicy } from "./identity-policy.js";
 /** The operation and fields of each action, and whether it asks for the password. */
 const ACTIONS = {
   reset: ["ResetAccount", {}, true],
+  log_out: ["EndAccountLogins", {}],
   promote: ["SetAccountAdministrator", { enabled: true }, true],
   demote: ["SetAccountAdministrator", { enabled: false }, true],
   disable: ["UpdateAccount", { disabled: true }],
@@ -62,7 +64,7 @@ function Actions({ account, reload }) {
   const [invited, setInvited] = useState(null);
   const { name, administrator, state } = account;
   const offered = [
-    ...(name === user.name ? [] : ["reset"]),
+    ...(name === user.name ? [] : ["log_out", "reset"]),
     administrator ? "demote" : "promote",
     state === "disabled" ? "enable" : "disable",
     "delete",
@@ -73,6 +75,7 @@ function Actions({ account, reload }) {
     const changed = await change(operation, { name, ...fields }, {}, password);
     if (name === user.name) return location.assign("/");
     if (!changed) return go("accounts");
+    if (action === "log_out") toast(t("sessions.ended"));
     if (changed.invitation) setInvited(changed);
     await reload();
   };
