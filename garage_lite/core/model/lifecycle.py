@@ -204,6 +204,11 @@ class Calendar:
 # --- evaluation
 
 
+NONCURRENT_SINCE: Final = "noncurrent"
+"""The attribute that holds the time at which a rename put versions with earlier dates above a
+version. It has not been noncurrent for longer than that."""
+
+
 class Expiry(NamedTuple):
     at_ms: int
     rule_id: str
@@ -216,6 +221,8 @@ class VersionSummary(NamedTuple):
     mtime_ms: int
     is_marker: bool
     tags: Tags = ()
+    noncurrent_ms: int = 0
+    """See NONCURRENT_SINCE."""
 
 
 class LifecycleAction(Enum):
@@ -328,11 +335,12 @@ class KeyEvaluator:
         """Return the days of each rule by which a noncurrent version has expired. It became
         noncurrent when `newer` was created."""
         newer_noncurrent = self._count - 2
+        since_ms = max(newer.mtime_ms, version.noncurrent_ms)
         return (
             rule["noncurrent_days"]
             for rule in self._rules
             if "noncurrent_days" in rule
             and _matches_version(rule, version)
             and newer_noncurrent >= rule.get("newer_noncurrent", 0)
-            and self._calendar.after(newer.mtime_ms, rule["noncurrent_days"]) <= self._now_ms
+            and self._calendar.after(since_ms, rule["noncurrent_days"]) <= self._now_ms
         )

@@ -83,6 +83,7 @@ from garage_lite.core.tasks import map_bounded
 
 NOT_COPIED: Final = (REDIRECT_LOCATION_HEADER, STORAGE_CLASS_HEADER)
 """Stored headers that belong to one object. A copy has those of its request."""
+SOURCE_CHANGED: Final = "the source of the copy changed; try again"
 
 _Above = asyncio.Task[int] | None
 """The read of the destination's newest timestamp, which shares a round trip with the source's."""
@@ -159,7 +160,7 @@ class _StreamBody:
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         if size != self.size:
-            raise ContentGone("the source of the copy changed; try again")
+            raise ContentGone(SOURCE_CHANGED)
         return Checksum(self._digest, digests[self._digest]) if self._digest else None
 
 
@@ -204,7 +205,9 @@ class Copies:
         headers = _headers(request, source)
         kept = source.meta.checksum
         algorithm = request.checksum_algorithm or (kept.algorithm if kept else None)
-        encryption = await self._shared_encryption(request, source)
+        encryption = None
+        if request.is_restore:
+            encryption = await shared_encryption(self._storage, request.source.bucket, source)
         needs_cipher = encryption is None and _is_encrypted(request, source)
         if needs_cipher or (kept.algorithm if kept else None) != algorithm:
             async with self._reporting_loss(request.source, source):
@@ -276,23 +279,6 @@ class Copies:
         check_key(version.meta.encryption, source.customer_key)
         return version
 
-    async def _shared_encryption(
-        self, request: CopyRequest, source: ObjectVersion
-    ) -> Encryption | None:
-        """Return the copy's encryption if it can share encrypted content with the source."""
-        encryption = source.meta.encryption
-        if (
-            not request.is_restore
-            or encryption is None
-            or source.meta.needs_customer_key
-            or (source.kind is VersionKind.MULTIPART and source.parts > ORIGINS_MAX)
-            or not self._storage.keyring.may_share_ciphertext
-        ):
-            return None
-        return with_origins(
-            encryption, await _runs_of(self._storage, request.source.bucket, source)
-        )
-
     async def _read(
         self, source: CopySource, version: ObjectVersion, start: int, end: int
     ) -> ByteStream:
@@ -361,7 +347,7 @@ class Copies:
         tables = self._storage.tables
         content = await tables.get(inline_row(request.source.bucket, source.id))
         if content is None:
-            raise ContentGone("the source of the copy changed; try again")
+            raise ContentGone(SOURCE_CHANGED)
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))
         return await commit_version(
             self._storage,
@@ -393,9 +379,7 @@ class Copies:
         bucket = request.bucket.id
         async with self._storage.data_writer(bucket, DataId(version_id)) as writer:
             writer.over_limit = request.is_restore
-            with self._storage.blocks.leases.hold(request.source.bucket, source.id):
-                await self._reference_all_blocks(request.source.bucket, source, writer)
-            await writer.begin()  # an empty source shared no blocks, so nothing has begun yet
+            await share_blocks(self._storage, request.source.bucket, source, writer)
             return await commit_version(
                 self._storage,
                 request.bucket,
@@ -406,21 +390,39 @@ class Copies:
                 above=above,
             )
 
-    async def _reference_all_blocks(
-        self, bucket: BucketId, source: ObjectVersion, writer: DataWriter
-    ) -> None:
-        """Share all blocks of the source, in full block-list pages, under one data id for all its
-        parts."""
-        page: list[BlockEntry] = []
-        overhead = ENCRYPTION_OVERHEAD if source.meta.encryption else 0
-        async for block in _blocks_of(self._storage, bucket, source, overhead):
+
+async def shared_encryption(
+    storage: Storage, bucket: BucketId, source: ObjectVersion
+) -> Encryption | None:
+    """Return a copy's encryption if it can share encrypted content with the source."""
+    encryption = source.meta.encryption
+    if (
+        encryption is None
+        or source.meta.needs_customer_key
+        or (source.kind is VersionKind.MULTIPART and source.parts > ORIGINS_MAX)
+        or not storage.keyring.may_share_ciphertext
+    ):
+        return None
+    return with_origins(encryption, await _runs_of(storage, bucket, source))
+
+
+async def share_blocks(
+    storage: Storage, bucket: BucketId, source: ObjectVersion, writer: DataWriter
+) -> None:
+    """Share all blocks of the source, in full block-list pages, under one data id for all its
+    parts. The writer is then ready to commit."""
+    page: list[BlockEntry] = []
+    overhead = ENCRYPTION_OVERHEAD if source.meta.encryption else 0
+    with storage.blocks.leases.hold(bucket, source.id):
+        async for block in _blocks_of(storage, bucket, source, overhead):
             page.append(block)
             if len(page) == PAGE_BLOCKS:
                 await writer.share(page, overhead)
                 page = []
         await writer.share(page, overhead)
-        if writer.size != source.size:
-            raise ContentGone("the source of the copy changed; try again")
+    if writer.size != source.size:
+        raise ContentGone(SOURCE_CHANGED)
+    await writer.begin()  # an empty source shared no blocks, so nothing has begun yet
 
 
 def _is_encrypted(request: CopyRequest, source: ObjectVersion) -> bool:
@@ -472,7 +474,7 @@ async def _runs_of(
         return [(DataId(version.id), version.size)]
     runs = [(part.data, part.size) async for part, _ in parts_of(storage, bucket, version)]
     if sum(size for _, size in runs) != version.size:
-        raise ContentGone("the source of the copy changed; try again")
+        raise ContentGone(SOURCE_CHANGED)
     return runs
 
 
@@ -487,7 +489,7 @@ async def _blocks_of(
                 span.block async for span in data_spans(storage, bucket, data, overhead, 0, size)
             ]
         except RowsGone as error:
-            raise ContentGone("the source of the copy changed; try again") from error
+            raise ContentGone(SOURCE_CHANGED) from error
 
     runs = [(data, size) for data, size in await _runs_of(storage, bucket, version) if size]
     if version.size > PUT_BYTES_MAX:  # Its block lists may not fit in memory.
@@ -496,7 +498,7 @@ async def _blocks_of(
                 async for span in data_spans(storage, bucket, data, overhead, 0, size):
                     yield span.block
         except RowsGone as error:
-            raise ContentGone("the source of the copy changed; try again") from error
+            raise ContentGone(SOURCE_CHANGED) from error
         return
     async for blocks in map_bounded(listed, runs):
         for block in blocks:

@@ -16,7 +16,7 @@ from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
-from garage_lite.core.model.objects import ObjectVersion, writer_of
+from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion, writer_of
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.model.tags import from_attributes
@@ -68,6 +68,8 @@ def may_be_later(entry: VersionEntry, than_ms: int) -> bool:
     behind. Its timestamp shows that, because a timestamp never goes back."""
     if not entry.is_latest or entry.mtime_ms > than_ms or writer_of(entry.attributes) is None:
         return False
+    if RENAMED_FROM in entry.attributes.entries:
+        return False  # Its timestamp is that of its place under the new name.
     stamp = timestamp_from_text(entry.version_id)
     return stamp is not None and stamp.clock // 1000 > entry.mtime_ms + CLOCK_TOLERANCE_MS
 

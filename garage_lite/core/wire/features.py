@@ -44,6 +44,7 @@ class Feature(Enum):
     LOCK_LIMITS = 3, "A limit on Object Lock"
     BLOCKS_IN_REQUESTS = 3, "Sending small blocks without a stream"
     SHARED_CIPHERTEXT = 3, "Restoring encrypted objects without rewriting them"
+    JOINED_HISTORIES = 4, "Renaming to a name whose old versions expire"
     EXTENDED_GRANTS = 4, "Access without permanent deletion, or to a folder with * or ?"
 
     def __init__(self, level: int, title: str) -> None:

@@ -21,6 +21,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import CallerError, NoSuchUpload, QuorumNotReached
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
+    NONCURRENT_SINCE,
     Calendar,
     KeyEvaluator,
     LifecycleAction,
@@ -250,7 +251,8 @@ class LifecycleScan:
             return
         one.newest = one.newest or version.timestamp
         tags = from_attributes(version.attributes)
-        seen = VersionSummary(version.size, version.mtime_ms, not version.has_data, tags)
+        since_ms = version.attributes.get(NONCURRENT_SINCE) or 0
+        seen = VersionSummary(version.size, version.mtime_ms, not version.has_data, tags, since_ms)
         verdict = one.evaluator.evaluate(seen)
         if verdict is LifecycleAction.EXPIRE:
             found.current.append((one.name, version))

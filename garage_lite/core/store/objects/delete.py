@@ -29,6 +29,7 @@ from garage_lite.core.cluster.table.version_changes import (
     removal_of,
 )
 from garage_lite.core.crdt import LwwMap
+from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import (
     CallerError,
     DiskFull,
@@ -163,7 +164,7 @@ async def remove_expired(
     and must have been noncurrent for `noncurrent_ms`.
     """
     prefix = object_prefix(bucket.id, key)
-    if await _remove_plainly(storage, bucket, [removal_of(prefix, one) for one in versions]):
+    if await remove_plainly(storage, bucket, [removal_of(prefix, one) for one in versions]):
         return len(versions)
     removed = 0
     for version in versions:
@@ -174,13 +175,15 @@ async def remove_expired(
     return removed
 
 
-async def _remove_plainly(storage: Storage, bucket: Bucket, removals: list[Update]) -> bool:
+async def remove_plainly(
+    storage: Storage, bucket: Bucket, removals: list[Update], guard: Guard | None = None
+) -> bool:
     """Write the removals. Return False instead if the bucket turns out to need lock checks."""
     tables, is_retry = storage.tables, False
     while removals and not may_hold_locks(bucket):
         try:
             checks = [versioning_known(bucket)]
-            await tables.write(removals, checks=checks, deletes_only=True, new=False)
+            await tables.write(removals, guard, checks=checks, deletes_only=True, new=False)
             return True
         except VersioningChanged:
             if is_retry:
@@ -517,7 +520,7 @@ class _Deletion:
             await self._tables.active.barrier()
         elif may_hold_locks(self._bucket):
             await self._tables.write(changes, deletes_only=True, new=False)
-        elif not await _remove_plainly(self._storage, self._bucket, changes):
+        elif not await remove_plainly(self._storage, self._bucket, changes):
             now = await self._with_current_versioning()
             await asyncio.gather(*(now._delete_if(*one, results) for one in keys))
 

@@ -4,5 +4,6 @@ returns a position from which the caller can continue, so the node keeps no stat
     scan       finds deleted objects, and measures the space of old versions
     deletions  groups deleted objects into the rows of the bin
     recovery   makes an earlier version of one key current
+    rename     gives a key and all its versions a new name; rename_plan decides, rename_copy stores
     emptying   removes all versions, delete markers and unfinished uploads
 """

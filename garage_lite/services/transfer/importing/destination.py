@@ -18,7 +18,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model import tags
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.retention import lock_of
-from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
+from garage_lite.core.model.objects import IMPORTED, NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.pages import ListEntry, VersionEntry, VersionListMarker
@@ -52,7 +52,6 @@ from garage_lite.services.transfer.importing.plan import (
 )
 from garage_lite.services.transfer.importing.record import ImportOptions
 from garage_lite.services.transfer.importing.writer import (
-    IMPORTED,
     VersionWriter,
     WriteTarget,
     headers_of,

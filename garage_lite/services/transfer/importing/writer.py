@@ -21,7 +21,7 @@ from garage_lite.core.model import tags
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import is_lock_enabled
 from garage_lite.core.model.object_lock.retention import NO_LOCK, with_initial_lock
-from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.objects import IMPORTED, ObjectVersion, VersionKind
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest, Uploads
 from garage_lite.core.store.objects.commit import commit_version, placeholder_timestamp
@@ -47,8 +47,6 @@ from garage_lite.web.s3.protocol.headers import MTIME_MS_MAX, stored_headers
 
 log = logging.getLogger(__name__)
 
-IMPORTED: Final = "imported"
-"""The attribute of an imported version. Its value identifies the source bucket."""
 LARGE_STREAMS_MAX: Final = 6
 """Large objects and parts in transfer at a time. More would leave clients no body memory."""
 _LARGE_BYTES: Final = MIB
