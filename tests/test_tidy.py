@@ -570,3 +570,95 @@ def test_only_rowkeys_takes_row_keys_apart() -> None:
         if isinstance(node, ast.expr) and takes_key_apart(node)
     ]
     assert not bad
+
+
+TASK_STARTERS = {"create_task", "ensure_future", "run_coroutine_threadsafe", "spawn"}
+MAY_START_TASKS = {
+    "it serves one connection, link or session, and ends with it": """
+        web.http.connection:_serve_directly web.http.limits:connection_made
+        services.friends.service:open_link services.friends.service:_start
+        services.backup.remote:_open""",
+    "it is one of a job's concurrent steps, and the job waits for it": """
+        services.backup.host:run services.backup.repository.blobs:results
+        services.backup.repository.blobs:_write services.export.exporter:_start
+        services.transfer.engine.run:_dispatch appliance.backup_restore:report""",
+    "it waits for a disk that may hang, so that its caller need not": """
+        server.smart:step server.smart:_read_if_due appliance.remounts:_spawn
+        services.alerts.monitor:result services.backup.pending_listings:result
+        services.backup.runner:look web.admin.handlers.health:any
+        web.admin.protocol.last_results:get""",
+    "it writes out a buffer, which no request may wait for or interrupt": """
+        web.console.auth.account:_store_new_session web.console.auth.account:_store_later
+        web.console.auth.audit:record server.otlp:start""",
+}
+"""By reason, the functions above `core` that start a task which is not a `Job`."""
+
+
+def bare_tasks(tree: ast.Module) -> list[str]:
+    """Return the function around each use of a task starter, or "" outside any.
+
+    A task does not count if its function keeps it in a local variable, and ends it with
+    `cancel_and_wait` in a `finally`. Neither do `in_background` and `gather_or_cancel`.
+    """
+    found = []
+    for node in nodes(tree):
+        match node:
+            case ast.Attribute(attr=name) | ast.Name(name) if name in TASK_STARTERS:
+                pass
+            case ast.Call(ast.Attribute(ast.Name("asyncio"), "Task") | ast.Name("Task")):
+                pass
+            case ast.alias(name, str()) if name in TASK_STARTERS:
+                pass
+            case _:
+                continue
+        around = [f for f in functions(tree) if f.lineno <= node.lineno <= (f.end_lineno or 0)]
+        if not around or not ends_task(around[-1], node):
+            found.append(around[-1].name if around else "")
+    return found
+
+
+def ends_task(function: ast.AST, starter: ast.AST) -> bool:
+    holders, cleanup = set(), []
+    for node in ast.walk(function):
+        match node:
+            case ast.Assign([ast.Name(name)]) | ast.Call(ast.Attribute(ast.Name(name), "append")):
+                holders.update([name] * (starter in ast.walk(node)))
+            case ast.Try(finalbody=body):
+                cleanup += [text for text in map(ast.unparse, body) if "cancel_and_wait(" in text]
+    return not holders.isdisjoint(re.findall(r"\w+", " ".join(cleanup)))
+
+
+ENDED = "\n try: await work()\n finally: await cancel_and_wait(task)"
+
+
+@pytest.mark.parametrize(
+    ("code", "is_bare"),
+    [
+        ("asyncio.create_task(work())", True),
+        ("self.task = create_task(work())", True),
+        ("asyncio.ensure_future(work())", True),
+        ("asyncio.get_running_loop().create_task(work())", True),
+        ("loop.call_soon(loop.create_task, work())", True),
+        ("asyncio.Task(work())", True),
+        ("from asyncio import create_task as start", True),
+        ("self.tasks.spawn(work())", True),
+        ("other = asyncio.create_task(work())" + ENDED, True),
+        ("task = asyncio.create_task(work())" + ENDED, False),
+        ("task: asyncio.Task[None] | None = None", False),
+        ("async with in_background(tick()): await work()", False),
+        ("runner.start_job(Job(name, work, finish))", False),
+    ],
+)
+def test_bare_tasks_are_recognized(code: str, is_bare: bool) -> None:
+    assert bare_tasks(ast.parse(f"async def f():\n {code}")) == ["f"] * is_bare
+
+
+def test_background_work_is_a_job() -> None:
+    """A `Job` can be canceled, stops with its runner, and reports an unexpected exception."""
+    found = [
+        f"{module.name}:{function}"
+        for module in modules()
+        if not within(module.name, ("core",))
+        for function in bare_tasks(module.tree)
+    ]
+    assert sorted(found) == sorted(" ".join(MAY_START_TASKS.values()).split())

@@ -14,6 +14,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from garage_lite.appliance.backup_search import BackupSearch
@@ -27,10 +28,12 @@ from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused
+from garage_lite.server.main import STOP_SECONDS_MAX
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Waiting
 from garage_lite.services.backup.repository.backend import DestinationUnreachable, ReadRefused
@@ -75,10 +78,13 @@ class BackupRestore:
         self._addresses, self._start_node = addresses, start_node
         self._directory = console.account.directory
         self._restored = f"{self._directory}/{RESTORED_NAME}"
-        self._task: asyncio.Task[None] | None = None
+        self._runner = WorkerRunner(console.clock, bool)
+        """There is no node yet whose runner could be used."""
+        self._job: Job | None = None
         self._meter: Meter | None = None
-        self._looking: asyncio.Task[None] | None = None
         self._can_cancel = False
+        self._cause: RestoreFailure | None = None
+        """The details of the error that is ending the job."""
         self.failure: RestoreFailure | None = None
         self.waiting_for = ""
 
@@ -105,7 +111,8 @@ class BackupRestore:
     def start(self, plan: RestorePlan, *, is_continued: bool = False) -> None:
         if self.progress is None:
             self._meter, self.failure = Meter(Progress("verify")), None
-            self._task = asyncio.create_task(self._run(plan, is_continued))
+            work, finish = partial(self._run, plan, is_continued), partial(self._end, plan)
+            self._job = self._runner.start_job(Job("Restore", work, finish, expected=(OSError,)))
 
     def continue_interrupted(self) -> None:
         """Continue the restore that was running before this process, once its disk is there."""
@@ -114,7 +121,7 @@ class BackupRestore:
             wizard = self._wizard
             for _ in range(START_SECONDS // RETRY_SECONDS):
                 is_wanted = wizard.state is WizardState.CLAIMED and wizard.drafts.get("started")
-                if not is_wanted or self._task or not (saved := wizard.drafts.get("backup")):
+                if not is_wanted or self._job or not (saved := wizard.drafts.get("backup")):
                     return
                 into, backup = wizard.drafts.get("into", ""), FoundBackup(**json.loads(saved))
                 if plan := await asyncio.to_thread(load_plan, self._files, into, backup):
@@ -122,17 +129,23 @@ class BackupRestore:
                     return self.start(plan, is_continued=True)
                 await asyncio.sleep(RETRY_SECONDS)
 
-        self._looking = asyncio.create_task(look())
+        async def finish(state: JobState, error: str | None) -> None:
+            if error is not None:
+                log.error("The interrupted restore can't continue: %s", error)
+
+        self._runner.start_job(Job("Search for an interrupted restore", look, finish))
 
     async def cancel(self) -> None:
-        if self._can_cancel:
+        if self._can_cancel and self._job is not None:
             self._can_cancel = False
-            await self.stop()
+            self._job.cancel()
+            await self._job.wait()
             await self._wizard.save_drafts(started="", stopped="yes")
             await self._remove_plan(self._wizard.drafts.get("into", ""))
 
     async def stop(self) -> None:
-        await cancel_and_wait(self._looking, self._task)
+        await self._runner.stop(STOP_SECONDS_MAX)
+        self._meter = None
 
     async def _remove_plan(self, into: str) -> None:
         try:
@@ -156,17 +169,16 @@ class BackupRestore:
                     raise DataDirError(f"{plan.into} is gone. Was its disk unplugged?")
             await self._start_node()
         except DataMissing as error:
-            self.failure = RestoreFailure(error.cause, is_partial_possible=True)
+            self._cause = RestoreFailure(error.cause, is_partial_possible=True)
+            raise
         except Refused as refused:
-            self.failure = RestoreFailure(refused.message, is_disk_gone=refused.code == "changed")
-        except (GarageLiteError, OSError) as error:
-            self.failure = RestoreFailure(str(error))
-        except Exception as error:
-            log.exception("The restore failed")
-            self.failure = RestoreFailure(f"An internal error occurred: {error!r}")
-        finally:
-            self._meter = None
-        if self.failure is not None:
+            self._cause = RestoreFailure(refused.message, is_disk_gone=refused.code == "changed")
+            raise
+
+    async def _end(self, plan: RestorePlan, state: JobState, error: str | None) -> None:
+        cause, self._cause, self._meter = self._cause, None, None
+        if error is not None:
+            self.failure = cause or RestoreFailure(error)
             log.error("The restore failed: %s", self.failure.message)
             await self._remove_plan(plan.into)
 

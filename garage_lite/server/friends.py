@@ -32,7 +32,7 @@ def add_friends(
         await asyncio.to_thread(importlib.import_module, module)  # It would stall the event loop.
         from garage_lite.services.friends.service import Friends
 
-        return Friends(node, mesh, FRIENDS_STATE)
+        return await Friends(node, mesh, FRIENDS_STATE).load()
 
     @contextlib.asynccontextmanager
     async def connect(name: str) -> AsyncIterator[Backend]:

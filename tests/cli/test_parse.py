@@ -37,7 +37,7 @@ disk list/acknowledge/replace/remove/status/cancel
 loss list/accept
 meta snapshot/compact
 notification targets/set-target/test-target/delete-target/rules/add-rule/remove-rule/status
-friend invite/add/list/remove/recovery-code/history/import/export
+friend invite/add/list/remove/recovery-code/history/import/export/cancel
 mirror add/set/run/status/remove
 domain status/set/renew/remove/providers
 backup create/list/verify/restore/browse/restore-files/schedule/confirm/run/status

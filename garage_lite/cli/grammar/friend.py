@@ -66,4 +66,5 @@ COMMANDS: Final = (
         Positional("DIR", "A new or empty folder that the node can write to", kind="file"),
         run="local.friend:export_backup",
     ),
+    command("friend cancel", "Stop a running import or export", _NAME, run="local.friend:cancel"),
 )

@@ -27,6 +27,7 @@ from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.tasks import in_background
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
 from garage_lite.services.export.folder import MANIFEST, open_folder
@@ -122,7 +123,7 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
             prefetch=getattr(source, "prefetch", None),
         )
         expected = None if all_versions else source.bucket.objects
-        stack.callback(asyncio.create_task(_show_progress(exporter, expected, output)).cancel)
+        await stack.enter_async_context(in_background(_show_progress(exporter, expected, output)))
         try:
             await exporter.run(header)
         except BrokenPipeError:

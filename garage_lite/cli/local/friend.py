@@ -188,6 +188,17 @@ async def export_backup(context: Context, api: Api) -> None:
     print(f"Exported {size}. {name} can restore from this folder, with the backup's passphrase.")
 
 
+async def cancel(context: Context, api: Api) -> None:
+    friend = await api.call("CancelFriendCopy", {"name": context.values["name"]}, named=False)
+    copies = [friend[kind] for kind in ("import", "export") if friend[kind]]
+    if any(each["isRunning"] for each in copies):
+        print("The copy is waiting for a disk, and ends when that responds.")
+    elif any(each["isCanceled"] for each in copies):
+        print("Canceled. The copy continues where it stopped if you start it again.")
+    else:
+        print("The copy has ended by itself.")
+
+
 def history(context: Context) -> None:
     code, text = codes.decode_recovery(context.values["code"]), context.values["before"]
     if text is not None:

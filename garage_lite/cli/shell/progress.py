@@ -9,6 +9,7 @@ import sys
 from collections.abc import AsyncIterator
 
 from garage_lite.cli.shell.terminal import is_terminal
+from garage_lite.core.tasks import in_background
 
 
 class ProgressLine:
@@ -39,9 +40,8 @@ async def showing_elapsed(what: str) -> AsyncIterator[None]:
             await asyncio.sleep(1)
             seconds += 1
 
-    ticking = asyncio.create_task(tick())
     try:
-        yield
+        async with in_background(tick()):
+            yield
     finally:
-        ticking.cancel()
         line.clear()

@@ -12,9 +12,9 @@ import logging
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
+from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.destinations import Destinations, import_in_thread
 from garage_lite.services.backup.errors import BackupInUse
@@ -45,7 +45,7 @@ class Dispatcher:
         self._wake = asyncio.Event()
         self._is_started = False
         self._healer: Healer | None = None
-        self._healing: asyncio.Task[None] | None = None
+        self._healing: Job | None = None
 
     def _now_s(self) -> float:
         return self._known.host.clock.monotonic_us() / 1e6
@@ -127,12 +127,13 @@ class Dispatcher:
         finally:
             self._is_started = False
             runners = [*self._runners.values(), *self._removed]
-            jobs = [each.job for each in runners if each.job is not None]
+            jobs = [job for job in (self._healing, *(each.job for each in runners)) if job]
             for job in jobs:
                 job.interrupt()
-            await cancel_and_wait(self._healing, *(each.looking for each in runners))
+            await cancel_and_wait(*(each.looking for each in runners))
             for job in jobs:
                 await job.wait()
+            self._healing = None
 
     # --- jobs that go first
 
@@ -201,23 +202,24 @@ class Dispatcher:
         """Take the blocks that a single node has lost from its backups."""
         known, node = self._known, self._known.node
         is_wanted = known.record.destinations and node.layout.single_node
-        is_idle = self._healing is None or self._healing.done()
-        if is_wanted and is_idle and node.workers.resync.not_found:
-            self._healing = asyncio.create_task(self._heal())
+        if is_wanted and self._healing is None and node.workers.resync.not_found:
+            job = Job("Repair from backups", self._heal, self._end_healing, expected=(OSError,))
+            self._healing = node.workers.runner.start_job(job)
 
     async def _heal(self) -> None:
-        known = self._known
-        try:
-            await import_in_thread("healing")
-            from garage_lite.services.backup.healing import Healer
+        await import_in_thread("healing")
+        from garage_lite.services.backup.healing import Healer
 
-            self._healer = self._healer or Healer(
-                known.host, known.node, lambda address: self.claiming(Kind.HEALING, address)
-            )
-            await self._healer.step([known.location_of(each) for each in known.record.destinations])
-        except Exception as error:
-            is_bug = not isinstance(error, GarageLiteError | OSError)
-            log.error("Lost blocks can't be taken from the backups: %s", error, exc_info=is_bug)
+        known = self._known
+        self._healer = self._healer or Healer(
+            known.host, known.node, lambda address: self.claiming(Kind.HEALING, address)
+        )
+        await self._healer.step([known.location_of(each) for each in known.record.destinations])
+
+    async def _end_healing(self, state: JobState, error: str | None) -> None:
+        self._healing = None
+        if error is not None:
+            log.error("Lost blocks can't be taken from the backups: %s", error)
 
 
 def _is_looking(runner: Runner) -> bool:

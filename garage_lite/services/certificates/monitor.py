@@ -11,8 +11,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import asdict
 from typing import Final
 
-from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.core.workers.runtime.scheduler import Scheduler
 from garage_lite.services.certificates.diagnosis import Observations
 from garage_lite.services.certificates.drift import DomainHistory
 
@@ -23,10 +25,16 @@ HISTORY_NAME: Final = "checks"
 
 
 class DomainMonitor:
-    def __init__(self, files: JobFiles, observe: Callable[[str], Awaitable[Observations]]) -> None:
+    def __init__(
+        self,
+        runner: WorkerRunner,
+        files: JobFiles,
+        observe: Callable[[str], Awaitable[Observations]],
+    ) -> None:
         self._files, self._observe = files, observe
         self.history = self._saved = DomainHistory()
-        self._task: asyncio.Task[None] | None = None
+        self._scheduler = Scheduler(runner, self._next_job)
+        self._due_s, self._counts = 0.0, True
 
     async def load(self) -> None:
         try:
@@ -43,10 +51,12 @@ class DomainMonitor:
     def start(self, domain: str) -> None:
         if domain != self.history.domain:
             self.history = DomainHistory(domain)
-        self._task = asyncio.create_task(self._run())
+        self._due_s = 0.0
+        self._counts = not self.history.failures  # restarts in quick succession must not add up
+        self._scheduler.start()
 
     async def stop(self) -> None:
-        await cancel_and_wait(self._task)
+        await self._scheduler.stop()
         await self._files.flush()
 
     async def clear(self) -> None:
@@ -60,20 +70,22 @@ class DomainMonitor:
         if seen.domain == history.domain and not history.problem:
             self.history = history
 
-    async def _run(self) -> None:
-        counts = not self.history.failures  # restarts in quick succession must not add up
-        while True:
-            try:
-                seen = await self._observe(self.history.domain)
-                if counts:
-                    self.history = self.history.after(seen)
-                else:
-                    self.confirm(seen)
-                if (history := self.history) != self._saved:
-                    await self._files.save(HISTORY_NAME, asdict(history))
-                    self._saved = history
-            except Exception as error:
-                is_bug = not isinstance(error, OSError)
-                log.error("The check of the domain failed: %s", error, exc_info=is_bug)
-            await asyncio.sleep(CHECK_SECONDS)
-            counts = True
+    async def _next_job(self, trusted_now_ms: int | None) -> Job | float:
+        if (seconds := self._due_s - asyncio.get_running_loop().time()) > 0:
+            return seconds
+        return Job("Domain check", self._check, self._end_check, expected=(OSError,))
+
+    async def _check(self) -> None:
+        seen = await self._observe(self.history.domain)
+        if self._counts:
+            self.history = self.history.after(seen)
+        else:
+            self.confirm(seen)
+        if (history := self.history) != self._saved:
+            await self._files.save(HISTORY_NAME, asdict(history))
+            self._saved = history
+
+    async def _end_check(self, state: JobState, error: str | None) -> None:
+        if error is not None:
+            log.error("The check of the domain failed: %s", error)
+        self._due_s, self._counts = asyncio.get_running_loop().time() + CHECK_SECONDS, True

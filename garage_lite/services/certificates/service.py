@@ -126,7 +126,7 @@ class HttpsService:
         self.settings: HttpsSettings | None = None
         self.store = CertificateStore(files, self._directory / "certificates", clock)
         self.lego = Lego(self._directory / "lego", environ, entropy)
-        self.monitor = DomainMonitor(JobFiles(files, str(self._directory)), ports.observe)
+        self.monitor = DomainMonitor(runner, JobFiles(files, str(self._directory)), ports.observe)
         self._renewal_info_ms = clock.monotonic_ms() + RENEWAL_INFO_FIRST_MS
         self._stage = OrderStage.NONE
         self._load_error: str | None = None

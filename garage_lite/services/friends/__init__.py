@@ -10,6 +10,7 @@ backend      the guest's side: a backup destination over a link
 recovery     reads a backup with a recovery code, without a node, also after a wipe
 carried      imports a backup folder that a guest has carried over
 carried_home copies a guest's backup into a folder
+copies       runs those two as jobs, and keeps their reports
 service      the friends of a running node
 operations   the admin operations; the only module that a node without friends loads
 """

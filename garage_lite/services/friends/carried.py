@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, QuotaExceeded
+from garage_lite.core.errors import InvalidArgument, QuotaExceeded
 from garage_lite.core.limits import MIB
 from garage_lite.core.text.coded import coded
 from garage_lite.services.backup.repository.backend import KEY_FILE
@@ -24,18 +24,15 @@ from garage_lite.services.backup.repository.root import (
     ROOT_COPY,
     parse_root,
 )
+from garage_lite.services.friends.copies import Copy
 from garage_lite.services.friends.hosting import GuestFiles
 from garage_lite.services.friends.protocol import FILE_BYTES_MAX
 
 
 @dataclass(slots=True)
-class Import:
+class Import(Copy):
     folder: Path
     root: bytes
-    total_bytes: int
-    done_bytes: int = 0
-    is_running: bool = True
-    error: str | None = None
 
 
 def _is_plain_file(path: Path) -> bool:
@@ -113,7 +110,7 @@ async def prepare(files: GuestFiles, text: str) -> Import:
     space, used, _ = await files.status()
     if space is not None and used + missing + 2 * len(root) + KEY_FILE_BYTES_MAX > space:
         raise _too_large()
-    return Import(folder, root, total)
+    return Import(folder, root, total_bytes=total)
 
 
 def _too_large() -> InvalidArgument:
@@ -123,9 +120,12 @@ def _too_large() -> InvalidArgument:
 
 
 async def _content(path: Path) -> AsyncIterator[bytes]:
-    with await asyncio.to_thread(path.open, "rb") as file:
+    file = await asyncio.to_thread(path.open, "rb")
+    try:
         while piece := await asyncio.to_thread(file.read, MIB):
             yield piece
+    finally:
+        await asyncio.to_thread(file.close)  # It waits for a read that was canceled.
 
 
 async def _whole(content: bytes) -> AsyncIterator[bytes]:
@@ -133,7 +133,7 @@ async def _whole(content: bytes) -> AsyncIterator[bytes]:
 
 
 async def run(files: GuestFiles, job: Import) -> None:
-    """Copy the files, and record the outcome in `job`."""
+    """Copy the files, and count them in `job`. Raises GarageLiteError."""
     try:
         async for name, size in _packs(job.folder):
             if await files.find(name) is None:
@@ -144,19 +144,14 @@ async def run(files: GuestFiles, job: Import) -> None:
             job.done_bytes != job.total_bytes
         ):
             raise InvalidArgument(coded("friend.changed", "The folder changed during the import."))
+        key_file = await asyncio.to_thread(_key_file_in, job.folder)
         await _check_empty(files)
+        job.can_cancel = False  # With a root, the import could not be repeated.
         for name in (ROOT_COPY, ROOT):
             await files.put(name, len(job.root), _whole(job.root))
-        if key_file := await asyncio.to_thread(_key_file_in, job.folder):
+        if key_file:
             await files.put(KEY_FILE, len(key_file), _whole(key_file))
-    except QuotaExceeded:
-        job.error = _too_large().message
+    except QuotaExceeded as error:
+        raise _too_large() from error
     except OSError as error:
-        job.error = _unreadable(job.folder, error).message
-    except GarageLiteError as error:
-        job.error = error.message
-    except BaseException:
-        job.error = coded("friend.import_stopped", "The import stopped before the end.")
-        raise
-    finally:
-        job.is_running = False
+        raise _unreadable(job.folder, error) from error

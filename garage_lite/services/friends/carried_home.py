@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -17,7 +17,7 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import is_system_entry
-from garage_lite.core.errors import GarageLiteError, InvalidArgument
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.store.listing.pages import VersionEntry
@@ -25,6 +25,7 @@ from garage_lite.core.text.coded import coded
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT_BYTES_MAX
+from garage_lite.services.friends.copies import STOPPED, Copy
 from garage_lite.services.friends.hosting import GuestFiles, time_us
 
 _FILES: Final = LocalFiles()
@@ -33,16 +34,12 @@ _OWN_NAMES: Final = (*_LAST_FILES, PACKS, INDEXES)
 
 
 @dataclass(slots=True)
-class Export:
+class Export(Copy):
     folder: Path
     device: int
     """The folder's file system. An unplugged disk leaves a path on another one."""
     before_us: int
     """The moment whose files are copied."""
-    total_bytes: int
-    done_bytes: int = 0
-    is_running: bool = True
-    error: str | None = None
 
 
 async def _files_at(files: GuestFiles, before_us: int) -> AsyncIterator[VersionEntry]:
@@ -117,12 +114,8 @@ async def _was_stored(files: GuestFiles, root: bytes) -> bool:
 
 async def _version(files: GuestFiles, entry: VersionEntry) -> ObjectVersion:
     if (version := await files.find(entry.key.decode(), entry.version_id)) is None:
-        raise InvalidArgument(_stopped())
+        raise InvalidArgument(STOPPED["export"])
     return version
-
-
-def _stopped() -> str:
-    return coded("friend.export_stopped", "The copy stopped before the end. Start it again.")
 
 
 async def prepare(files: GuestFiles, text: str, now_us: int, directories: Sequence[str]) -> Export:
@@ -145,7 +138,7 @@ async def prepare(files: GuestFiles, text: str, now_us: int, directories: Sequen
         device = await asyncio.to_thread(_create, folder, missing)
     except OSError as error:
         raise _unwritable(text, error) from error
-    return Export(folder, device, before_us, total)
+    return Export(folder, device, before_us, total_bytes=total)
 
 
 def _create(folder: Path, size: int) -> int:
@@ -171,13 +164,22 @@ def _share(path: Path, mode: int) -> None:
         path.chmod(mode)
 
 
+async def _to_the_end(call: Callable[..., object], *arguments: object) -> None:
+    """Like `to_thread`, but a cancellation waits, so that the file is not closed during a call."""
+    running = asyncio.get_running_loop().run_in_executor(None, call, *arguments)
+    try:
+        await asyncio.shield(running)
+    finally:
+        await asyncio.wait([running])
+
+
 async def _copy(job: Export, name: str, pieces: AsyncIterator[bytes]) -> None:
     path = job.folder / name
     temporary = path.with_name(path.name + NEW_SUFFIX)
 
     def begin() -> None:
         if job.folder.stat().st_dev != job.device:
-            raise InvalidArgument(_stopped())
+            raise InvalidArgument(STOPPED["export"])
         for directory in reversed(Path(name).parents[:-1]):
             _make_directory(job.folder / directory)
         if path.parent.resolve() != path.parent:
@@ -193,16 +195,16 @@ async def _copy(job: Export, name: str, pieces: AsyncIterator[bytes]) -> None:
     file, offset = await asyncio.to_thread(_FILES.open, str(temporary), OpenMode.CREATE), 0
     try:
         async for piece in pieces:
-            await asyncio.to_thread(file.write_at, offset, [piece])
+            await _to_the_end(file.write_at, offset, [piece])
             offset += len(piece)
-        await asyncio.to_thread(file.sync)
+        await _to_the_end(file.sync)
     finally:
         await asyncio.to_thread(file.close)
     await asyncio.to_thread(finish)
 
 
 async def run(files: GuestFiles, job: Export) -> None:
-    """Copy the files, and record the outcome in `job`."""
+    """Copy the files, and count them in `job`. Raises GarageLiteError."""
     try:
         async for entry in _files_at(files, job.before_us):
             if not await asyncio.to_thread(_has_pack, job.folder, entry):
@@ -210,13 +212,6 @@ async def run(files: GuestFiles, job: Export) -> None:
                 await _copy(job, entry.key.decode(), pieces)
             job.done_bytes += entry.size
         if job.done_bytes < job.total_bytes:
-            job.error = _stopped()
+            raise InvalidArgument(STOPPED["export"])
     except OSError as error:
-        job.error = _unwritable(job.folder, error).message
-    except GarageLiteError as error:
-        job.error = error.message
-    except BaseException:
-        job.error = _stopped()
-        raise
-    finally:
-        job.is_running = False
+        raise _unwritable(job.folder, error) from error

@@ -17,8 +17,6 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
-    from garage_lite.services.friends.carried import Import
-    from garage_lite.services.friends.carried_home import Export
     from garage_lite.services.friends.protocol import Status
     from garage_lite.services.friends.service import Friends, Friendship
 
@@ -119,8 +117,26 @@ async def export_backup(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friends.named(name))
 
 
+@changes("CancelFriendCopy", password=False, refresh=False)
+async def cancel_copy(context: AdminContext, fields: AdminFields) -> Any:
+    name = fields.text("name")
+    fields.end()
+    friends = await _friends(context)
+    friendship = friends.named(name)
+    if not (jobs := friends.copies.cancel(friendship.friend)):
+        raise bad_request(
+            coded("friend.no_copy", "No import or export is running for this friend.")
+        )
+    with contextlib.suppress(TimeoutError):  # The response says if it still waits for its disk.
+        async with asyncio.timeout(_STATUS_SECONDS):
+            for job in jobs:
+                await job.wait()
+    return await _friend_json(context, friendship)
+
+
 async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[str, Any]:
     friend, links = friendship.friend, friendship.links
+    copies = (await _friends(context)).copies
     if friend.key is None:
         state = "invited" if context.clock.now_ms() < friend.expires_ms else "expired"
     else:
@@ -139,17 +155,8 @@ async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[st
         "lastError": links.error.message if state == "offline" and links.error else None,
         "here": await _here_json(friendship),
         "there": there,
-        "import": friendship.carried and _copy_json(friendship.carried),
-        "export": friendship.exported and _copy_json(friendship.exported),
-    }
-
-
-def _copy_json(job: Import | Export) -> dict[str, Any]:
-    return {
-        "isRunning": job.is_running,
-        "doneBytes": job.done_bytes,
-        "totalBytes": job.total_bytes,
-        "error": job.error,
+        "import": (copy := copies.last(friend, "import")) and copy.as_json(),
+        "export": (copy := copies.last(friend, "export")) and copy.as_json(),
     }
 
 

@@ -18,13 +18,15 @@ from garage_lite.core.health.backups import IS_TRIAL
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
-from garage_lite.core.tasks import TaskSet, cancel_and_wait
+from garage_lite.core.tasks import TaskSet
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
 from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.host import Host
@@ -38,6 +40,7 @@ from garage_lite.services.friends.codes import (
     RecoveryCode,
     network_key,
 )
+from garage_lite.services.friends.copies import Copies
 from garage_lite.services.friends.link import FriendLink, Links, LinkSet, NotKnown, dial
 from garage_lite.services.friends.protocol import Hello
 from garage_lite.services.friends.record import FRIENDS_MAX, Friend, key_pair
@@ -65,8 +68,6 @@ class Friendship:
         self.strangers = LinkSet()
         """Links from a key that is not known to be the friend's."""
         self.backend = FriendBackend(f"friend:{friend.name}", self.links)
-        self.carried: carried.Import | None = None
-        self.exported: carried_home.Export | None = None
         self.tasks = TaskSet(lambda error: log.error("A task for a friend failed", exc_info=error))
         self._entropy = node.platform.entropy
         self._own_hello, self._on_hello = own_hello, on_hello
@@ -97,7 +98,9 @@ class Friends:
         self._editing = asyncio.Lock()
         """Held while the records change. It is never held during a call to a friend."""
         self._commands = asyncio.Lock()
-        self._deletions: dict[str, asyncio.Task[None]] = {}
+        self._deletions: dict[str, Job] = {}
+        reports = JobFiles(node.monitored_files, f"{node.config.metadata_dir}/friend-copies")
+        self.copies = Copies(node.workers.runner, reports, node.platform.clock)
         self._records = {each.name: each for each in record.decode(node.state.get(state_name))}
         self.by_name: dict[str, Friendship] = {}
         for friend in self._records.values():
@@ -105,19 +108,27 @@ class Friends:
         if not node.platform.is_trial_restore:
             mesh.serve_other_networks(self)
 
+    async def load(self) -> Friends:
+        for each in list(self.by_name.values()):
+            await self.copies.load(each.friend)
+        return self
+
     def _refuse_in_trial(self) -> None:
         if self._node.platform.is_trial_restore:
             raise InvalidArgument(IS_TRIAL)
 
     async def stop(self) -> None:
         running, self.by_name = self.by_name, {}
-        await cancel_and_wait(*self._deletions.values())
+        for job in list(self._deletions.values()):
+            job.interrupt()
+            await job.wait()
+        await self.copies.stop()
         for each in running.values():
             await each.stop()
 
     def _start(self, friend: Friend) -> None:
         if friend.is_removed:
-            self._deletions[friend.name] = asyncio.create_task(self._delete_backup(friend))
+            self._start_deletion(friend)
             return
         if friend.last_restore != self._node.state.get(RESTORED_STATE):
             friend = replace(friend, expires_ms=0)
@@ -145,6 +156,7 @@ class Friends:
                 self._start(friend)
         if old is not None:
             await old.stop()
+            await self.copies.forget(old.friend)
 
     def named(self, text: str) -> Friendship:
         """Raises InvalidArgument."""
@@ -343,6 +355,14 @@ class Friends:
             directory, address = self._node.config.metadata_dir, f"friend:{friend.name}"
             await asyncio.to_thread(forget_root, Host(), directory, address)
 
+    def _start_deletion(self, friend: Friend) -> None:
+        async def finish(state: JobState, error: str | None) -> None:
+            del self._deletions[friend.name]
+
+        work = partial(self._delete_backup, friend)
+        job = Job(f"Deletion of the backup of {friend.name}", work, finish)
+        self._deletions[friend.name] = self._node.workers.runner.start_job(job)
+
     async def _delete_backup(self, friend: Friend) -> None:
         for failures in range(1, 100):
             try:
@@ -354,7 +374,6 @@ class Friends:
             except GarageLiteError as error:
                 log.warning("The backup of %s can't be deleted yet: %s", friend.name, error)
                 await asyncio.sleep(backoff(failures, 1, 3600))
-        del self._deletions[friend.name]
 
     def recovery_code(self, name: str) -> RecoveryCode:
         """Raises InvalidArgument."""
@@ -374,10 +393,11 @@ class Friends:
             friendship = self.named(name)
             if friendship.friend.bucket is None:
                 raise InvalidArgument(coded("friend.no_guest", "This friend has no space here."))
-            if friendship.carried is not None and friendship.carried.is_running:
+            if (last := self.copies.last(friendship.friend, "import")) and last.is_running:
                 raise InvalidArgument(coded("friend.importing", "An import is already running."))
-            friendship.carried = await carried.prepare(friendship.files, folder)
-            friendship.tasks.spawn(carried.run(friendship.files, friendship.carried))
+            copy = await carried.prepare(friendship.files, folder)
+            work = partial(carried.run, friendship.files, copy)
+            await self.copies.start(friendship.friend, "import", copy, work)
 
     async def start_export(self, name: str, folder: str) -> None:
         """A copy into the same folder that is still running goes on. Raises GarageLiteError."""
@@ -385,15 +405,16 @@ class Friends:
             friendship, config = self.named(name), self._node.config
             if friendship.friend.bucket is None:
                 raise InvalidArgument(coded("friend.no_guest", "This friend has no space here."))
-            if (job := friendship.exported) is not None and job.is_running:
-                if str(job.folder) == folder:
+            last = self.copies.last(friendship.friend, "export")
+            if isinstance(last, carried_home.Export) and last.is_running:
+                if str(last.folder) == folder:
                     return
                 raise InvalidArgument(coded("friend.exporting", "A copy is already running."))
             own = [config.metadata_dir, *(each.path for each in config.data_dir)]
             now_us = self._node.platform.clock.now_us()
-            job = await carried_home.prepare(friendship.files, folder, now_us, own)
-            friendship.exported = job
-            friendship.tasks.spawn(carried_home.run(friendship.files, job))
+            copy = await carried_home.prepare(friendship.files, folder, now_us, own)
+            work = partial(carried_home.run, friendship.files, copy)
+            await self.copies.start(friendship.friend, "export", copy, work)
 
 
 def _is_loopback(host: str | None) -> bool:

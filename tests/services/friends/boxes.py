@@ -74,7 +74,7 @@ class Box:
             running_node(config, key, platform, log_file_bytes=MIB)
         )
         await self.node.layout.use_single_node(10**10)
-        self.friends = Friends(self.node, self.mesh, "friends")
+        self.friends = await Friends(self.node, self.mesh, "friends").load()
         self._stack.push_async_callback(self.friends.stop)
         return self
 
@@ -83,6 +83,9 @@ class Box:
 
     async def invite(self, name="guest", space=SPACE):
         return await self.friends.invite(name, space, 3600, "Attic.example")
+
+    def last_copy(self, kind, name="guest"):
+        return self.friends.copies.last(self.friends.named(name).friend, kind)
 
     def backend(self, name="host"):
         return self.friends.named(name).backend

@@ -1,11 +1,8 @@
 """A host copies its guest's backup into a folder."""
 
-import asyncio
-
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 from garage_lite.services.friends import carried_home
 from tests.services.friends.boxes import pack_name, write_root
@@ -21,7 +18,7 @@ def files_in(folder):
 
 async def exported(host, folder):
     await host.friends.start_export("guest", str(folder))
-    job = host.friends.named("guest").exported
+    job = host.last_copy("export")
     await until_async(lambda: not job.is_running)
     assert job.error is None and job.done_bytes == job.total_bytes
     return files_in(folder)
@@ -37,10 +34,9 @@ async def test_the_copy_is_the_backup_of_one_moment_and_can_be_repeated(pair, tm
         await backend.write(name, [content])
     await backend.remove(pack_name(9))
 
-    stopped = await carried_home.prepare(files, str(disk), host.clock.now_us(), [])
-    task = asyncio.create_task(carried_home.run(files, stopped))
-    await asyncio.sleep(0)
-    await cancel_and_wait(task)
+    await host.friends.start_export("guest", str(disk))
+    await host.friends.copies.cancel(host.friends.named("guest").friend)[0].wait()
+    stopped = host.last_copy("export")
     assert "stopped" in stopped.error and not (disk / ROOT).exists()
 
     job = await carried_home.prepare(files, str(disk), host.clock.now_us(), [])

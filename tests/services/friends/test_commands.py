@@ -102,6 +102,8 @@ def test_the_first_copy_is_carried_over_and_an_earlier_state_is_chosen(machines)
     invitation = host.cli("friend", "invite", "anna", "--space", "50MB", "-q").strip()
     guest.cli("friend", "add", invitation, "--name", "ben", "--no-backup")
     assert "anna can now back up here" in host.cli("friend", "import", "anna", str(disk))
+    with pytest.raises(AssertionError, match="No import or export is running"):
+        host.cli("friend", "cancel", "anna")
     imported = host.asked("ListFriends")[0]["here"]["used"]
     with_passphrase(passphrase, "-c", guest.config, "backup", "schedule", "friend:ben", "--add")
     guest.cli("backup", "run", "friend:ben", timeout=120)

@@ -3,11 +3,11 @@
 import asyncio
 import os
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
@@ -20,7 +20,7 @@ from garage_lite.services.backup.repository.root import (
     encode_key_file,
     parse_root,
 )
-from garage_lite.services.friends import carried, link, record, recovery
+from garage_lite.services.friends import carried, copies, link, record, recovery
 from garage_lite.services.friends.protocol import LATEST_US
 from tests.services.friends.boxes import (
     ENTROPY,
@@ -215,7 +215,7 @@ async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pa
     (disk / pack_name(3)).symlink_to(tmp_path / "private/secret")
     (disk / "packs/04").symlink_to(tmp_path / "private/packs/04")
     await host.friends.start_import("guest", folder)
-    job = host.friends.named("guest").carried
+    job = host.last_copy("import")
     await until_async(lambda: not job.is_running)
     found = {
         n: await guest.backend().read(n, 0, 10**6) for n, _ in await listed(guest.backend(), "")
@@ -225,15 +225,52 @@ async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pa
         await host.friends.start_import("guest", folder)
 
 
-async def test_an_import_that_breaks_off_is_not_shown_as_complete(pair, tmp_path):
-    host, _ = pair
+@pytest.mark.parametrize("end", ["cancel", "restart", "power cut", "bug"])
+async def test_an_import_that_breaks_off_is_not_shown_as_complete(new_box, tmp_path, end):
+    async def content(path):
+        begun.set()
+        if end == "bug":
+            raise KeyError
+        yield await asyncio.Future()
+
+    host, begun = await new_box(), asyncio.Event()
+    await host.invite()
     folder = folder_with(tmp_path / "disk", {ROOT: root_file(new_keys(), 1000), **PACKS})
-    files = host.friends.named("guest").files
-    job = await carried.prepare(files, folder)
-    task = asyncio.create_task(carried.run(files, job))
-    await asyncio.sleep(0)
-    await cancel_and_wait(task)
-    assert not job.is_running and "stopped" in job.error
+    with mock.patch.object(carried, "_content", content):
+        await host.friends.start_import("guest", folder)
+        await begun.wait()
+    if end == "cancel":
+        host.friends.copies.cancel(host.friends.named("guest").friend)
+    if end in ("cancel", "bug"):
+        await host.last_copy("import").job.wait()
+    if end == "power cut":
+        host.last_copy("import").job.save = None
+    await host.stop()
+    report = (await host.start()).last_copy("import")
+    assert not report.is_running and report.is_canceled == (end == "cancel")
+    assert ("internal error" if end == "bug" else "stopped") in report.error
+
+
+@pytest.mark.tier("medium")
+async def test_a_report_lasts_a_week_and_ends_with_the_friendship(new_box, tmp_path):
+    async def after_restart():
+        await host.stop()
+        return (await host.start()).last_copy("import")
+
+    host = await new_box()
+    await host.invite()
+    folder = folder_with(tmp_path / "disk", {ROOT: root_file(new_keys(), 1000), **PACKS})
+    await host.friends.start_import("guest", folder)
+    await host.last_copy("import").job.wait()
+    report = await after_restart()
+    assert report.error is None and report.done_bytes == sum(map(len, PACKS.values()))
+    host.clock.ahead_us = copies.REPORT_MS * 1000
+    assert await after_restart() is None
+    (saved,) = host.directory.rglob("friend-copies/*")
+    saved.write_text("[]")
+    assert await after_restart() is None
+    await host.friends.remove("guest", delete_backup=False)
+    assert not saved.exists()
 
 
 async def test_an_unusable_folder_is_refused(new_box, tmp_path):

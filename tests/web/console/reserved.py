@@ -2,6 +2,7 @@
 operation or route that is neither here nor among its cases for members."""
 
 ADMIN_OPERATIONS = """
+    CancelFriendCopy
     AcceptLosses AddFriend AddNotificationRule AdmitClusterNode AllowBucketAccount AllowBucketKey
     AllowBucketKeyPrefix ApplyClusterLayout BrowseBackup CancelBackupRestore CancelBucketPurge
     CancelBucketRestore CancelImport CheckDomain CheckForUpdate CheckReachability

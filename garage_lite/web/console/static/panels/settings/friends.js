@@ -53,15 +53,16 @@ const Friend = ({ name, state, expiresAt, here, there, isScheduled, import: carr
   <dl class="facts">${here && usage("friends.here", here)}${there && usage("friends.there", there)}</dl>
   ${isScheduled && there?.used === 0 && html`<${Notice} kind="bad">${t("friends.gone")}<//>`}
   ${there?.space > 0 && html`<${FriendOffer} destination=${addressOf(name)} space=${there.space} />`}
-  ${carried && html`<${CopyJob} isImport ...${carried} />`}
-  ${exported && html`<${CopyJob} ...${exported} />`}
+  ${carried && html`<${CopyJob} isImport name=${name} ...${carried} />`}
+  ${exported && html`<${CopyJob} name=${name} ...${exported} />`}
   <div class="row">${there && !isScheduled && html`<button class="button small primary" onClick=${() => open(ScheduleDialog)}>${t("friends.back_up")}</button>`}
     ${here && !here.lastRunAt && !carried?.isRunning && html`<button class="button small" onClick=${() => open(ImportDialog)}>${t("friends.import")}</button>`}
     ${here?.lastRunAt && !exported?.isRunning && html`<button class="button small" onClick=${() => open(ExportDialog)}>${t("friends.export")}</button>`}
     <button class="button small" onClick=${() => open(RemoveDialog)}>${t("friends.remove")}</button></div></article>`;
 
-const CopyJob = ({ isImport, isRunning, doneBytes, totalBytes, error }) => html`<${Job} error=${error}
-  status=${!isRunning && !error && t(isImport ? "friends.imported" : "friends.exported")}
+const CopyJob = ({ isImport, name, isRunning, isCanceled, doneBytes, totalBytes, error }) => html`<${Job} error=${!isCanceled && error}
+  status=${isCanceled ? t("friends.copy_canceled") : !isRunning && !error && t(isImport ? "friends.imported" : "friends.exported")}
+  cancel=${isRunning && { label: t("friends.copy_cancel"), question: t("friends.copy_question"), run: () => change("CancelFriendCopy", { name }) }}
   progress=${isRunning && { label: t(isImport ? "friends.import" : "friends.export"), share: doneBytes / (totalBytes || 1), text: t("friends.used", { used: bytes(doneBytes), space: bytes(totalBytes) }) }} />`;
 
 const ImportDialog = (props) => html`<${CopyDialog} isImport path="/api/backup/carried" operation="ImportFriendBackup" ...${props} />`;

@@ -1,0 +1,140 @@
+"""Runs the imports and exports of guests' backups as jobs, and keeps their reports.
+
+A copy does not resume after a restart, because its disk may be gone. It is reported as stopped.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.ports import Clock
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.services.friends.record import Friend, key_pair
+
+log = logging.getLogger(__name__)
+
+Kind = Literal["import", "export"]
+
+REPORT_MS: Final = 7 * 24 * 3600 * 1000
+"""An older report is no longer shown after a restart."""
+STOPPED: Final[dict[Kind, str]] = {
+    "import": coded("friend.import_stopped", "The import stopped before the end."),
+    "export": coded("friend.export_stopped", "The copy stopped before the end. Start it again."),
+}
+
+
+@dataclass(slots=True, kw_only=True)
+class Copy:
+    total_bytes: int
+    done_bytes: int = 0
+    is_running: bool = True
+    is_canceled: bool = False
+    error: str | None = None
+    """None only while it runs, and if it is complete."""
+    can_cancel: bool = True
+    job: Job | None = None
+
+    def as_json(self) -> dict[str, Any]:
+        return {
+            "isRunning": self.is_running,
+            "isCanceled": self.is_canceled,
+            "doneBytes": self.done_bytes,
+            "totalBytes": self.total_bytes,
+            "error": self.error,
+        }
+
+
+def _name(friend: Friend, kind: Kind) -> str:
+    """A new friend of the same name has another key."""
+    return f"{kind}-{key_pair(friend.seed).node.hex()[:16]}"
+
+
+def _restored(saved: Any, kind: Kind) -> Copy:
+    """Raises TypeError, ValueError or KeyError."""
+    error = STOPPED[kind] if saved["isRunning"] else saved["error"]
+    return Copy(
+        total_bytes=int(saved["totalBytes"]),
+        done_bytes=int(saved["doneBytes"]),
+        is_running=False,
+        is_canceled=bool(saved["isCanceled"]),
+        error=None if error is None else str(error),
+    )
+
+
+class Copies:
+    """The last copy of each kind for each friend. A disk error costs only a report."""
+
+    def __init__(self, runner: WorkerRunner, files: JobFiles, clock: Clock) -> None:
+        self._runner, self._files, self._clock = runner, files, clock
+        self._last: dict[tuple[bytes, Kind], Copy] = {}
+
+    async def load(self, friend: Friend) -> None:
+        for kind in STOPPED:
+            try:
+                saved = await self._files.read(_name(friend, kind))
+                if saved is not None and self._clock.now_ms() - saved["savedMs"] < REPORT_MS:
+                    self._last[friend.seed, kind] = _restored(saved, kind)
+            except (GarageLiteError, OSError, TypeError, ValueError, KeyError) as error:
+                log.error("The report of the %s for %s can't be read: %r", kind, friend.name, error)
+
+    def last(self, friend: Friend, kind: Kind) -> Copy | None:
+        return self._last.get((friend.seed, kind))
+
+    async def start(
+        self, friend: Friend, kind: Kind, copy: Copy, work: Callable[[], Coroutine[Any, Any, None]]
+    ) -> None:
+        async def save() -> None:
+            report = copy.as_json() | {"savedMs": self._clock.now_ms()}
+            await self._files.save(_name(friend, kind), report)
+
+        async def finish(state: JobState, error: str | None) -> None:
+            copy.is_running, copy.is_canceled = False, state is JobState.CANCELED
+            copy.error = None if state is JobState.FINISHED else error or STOPPED[kind]
+            await save()
+
+        def progress() -> str:
+            return f"{copy.done_bytes / (copy.total_bytes or 1):.2%}"
+
+        name = f"{kind.title()} of the backup of {friend.name}"
+        copy.job = Job(name, work, finish, progress=progress, save=save)
+        # On a full disk, the last copy's report must not pass for this one's.
+        await self._remove(friend, kind)
+        await copy.job.checkpoint()
+        self._last[friend.seed, kind] = copy
+        self._runner.start_job(copy.job)
+
+    def cancel(self, friend: Friend) -> list[Job]:
+        """Cancel the friend's running copies, and return their jobs."""
+        jobs = []
+        for kind in STOPPED:
+            if (copy := self.last(friend, kind)) and copy.is_running and copy.job:
+                jobs.append(copy.job)
+                if copy.can_cancel:
+                    copy.job.cancel()
+        return jobs
+
+    async def forget(self, friend: Friend) -> None:
+        """End the copies of a friend that was removed, and delete their reports."""
+        for kind in STOPPED:
+            if (copy := self._last.pop((friend.seed, kind), None)) and copy.job:
+                copy.job.interrupt()
+                await copy.job.wait()
+            await self._remove(friend, kind)
+
+    async def _remove(self, friend: Friend, kind: Kind) -> None:
+        try:
+            await self._files.remove(_name(friend, kind))
+        except (GarageLiteError, OSError) as error:
+            log.error("The report of the %s for %s can't be removed: %s", kind, friend.name, error)
+
+    async def stop(self) -> None:
+        for job in [each.job for each in self._last.values() if each.job]:
+            job.interrupt()
+            await job.wait()
