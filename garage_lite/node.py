@@ -279,6 +279,7 @@ async def _start_services(
     storage = Storage(
         tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
     )
+    storage.features = features
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
     stop.push_async_callback(objects.close)

@@ -30,6 +30,9 @@ a DeleteObjects of 1,000 keys of 1,024 bytes."""
 XML_DEPTH_MAX: Final = 32
 XML_ELEMENTS_MAX: Final = 45_000
 """Large enough for a CompleteMultipartUpload of 10,000 parts with up to 4 elements each."""
+THUMBNAIL_BYTES_MAX: Final = 32 * KIB
+THUMBNAIL_PIXELS_MAX: Final = 1024
+"""For each side. A browser thus needs at most 4 MiB to decode a thumbnail."""
 HEADER_BYTES_MAX: Final = 16 * KIB
 FORM_FIELD_BYTES_MAX: Final = 16 * KIB
 BUCKET_POLICY_BYTES_MAX: Final = 20 * KIB

@@ -31,7 +31,7 @@ import msgpack
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.crdt import LwwMap
-from garage_lite.core.ids import VersionId
+from garage_lite.core.ids import DataId, VersionId
 from garage_lite.core.model.object_lock.retention import ignores_removal
 from garage_lite.core.model.rowkeys import VersionTimestamp
 
@@ -57,6 +57,10 @@ RENAMED_FROM: Final = "renamed"
 """The attribute that holds the id which a version had before its key was renamed."""
 _WRITER: Final = "writer"
 """The attribute that holds the id of the access key that wrote a version."""
+THUMBNAIL: Final = "thumbnail"
+"""The attribute that holds the fields of a version's `Thumbnail`."""
+_THUMBNAIL_BYTES: Final = msgpack.packb(THUMBNAIL)
+_THUMBNAIL_ID_END: Final = b"\xffthumb"
 STANDARD: Final = "STANDARD"
 STORAGE_CLASSES: Final = (
     STANDARD,
@@ -166,6 +170,16 @@ class ObjectMeta(NamedTuple):
         return self.encryption is not None and self.encryption.wrapped_key is None
 
 
+class Thumbnail(NamedTuple):
+    """A small picture of a version's content. See core/store/objects/thumbnails.py."""
+
+    data: DataId
+    size: int
+    width: int
+    """Pixels of the original as it is displayed, like `height`."""
+    height: int
+
+
 _KINDS: Final = {int(kind): kind for kind in VersionKind}
 _SUPERSEDES: Final = {int(supersedes): supersedes for supersedes in Supersedes}
 """A dict lookup is ten times faster than calling the enum class."""
@@ -223,6 +237,12 @@ class ObjectVersion(NamedTuple):
     def part_lists_name(self) -> bytes:
         """What follows the upload id in the keys of the part lists. Named lists sort last."""
         return b"\xff" + self.etag if self.lists_by_etag else b""
+
+    @property
+    def owned_ids(self) -> tuple[bytes, ...]:
+        """The ids whose cascades follow the removal of this version."""
+        thumbnail = thumbnail_of(self.attributes)
+        return (self.id,) if thumbnail is None else (self.id, thumbnail.data)
 
     @property
     def has_data(self) -> bool:
@@ -377,6 +397,30 @@ def with_writer(attributes: LwwMap[Any], writer: str | None) -> LwwMap[Any]:
 def writer_of(attributes: LwwMap[Any]) -> str | None:
     """Return the id of the access key that wrote a version, if that was recorded."""
     return attributes.get(_WRITER)
+
+
+def thumbnail_of(attributes: LwwMap[Any]) -> Thumbnail | None:
+    fields = attributes.get(THUMBNAIL)
+    return None if fields is None else Thumbnail._make(fields)
+
+
+def may_have_thumbnail(data: bytes) -> bool:
+    """Return False if an encoded version has never had a thumbnail, without decoding it."""
+    return _THUMBNAIL_BYTES in data
+
+
+def without_thumbnail(attributes: LwwMap[Any]) -> LwwMap[Any]:
+    """Return the attributes as they would be if the version had never had a thumbnail."""
+    return LwwMap({name: each for name, each in attributes.entries.items() if name != THUMBNAIL})
+
+
+def thumbnail_data_id(random: bytes) -> DataId:
+    """Turn a random data id into one by which a block reference shows that it is a thumbnail's."""
+    return DataId(random[: -len(_THUMBNAIL_ID_END)] + _THUMBNAIL_ID_END)
+
+
+def is_thumbnail(data: bytes) -> bool:
+    return data.endswith(_THUMBNAIL_ID_END)
 
 
 def storage_class_of(headers: Iterable[Sequence[str]]) -> str:

@@ -15,7 +15,7 @@ from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.k2v import Item
-from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
+from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, thumbnail_of
 from garage_lite.core.model.rowkeys import TABLE_AT, TIMESTAMP_BYTES, Table, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.text.plurals import format_count
@@ -62,10 +62,17 @@ def part_overhead(size: int) -> int:
     return _BLOCK_ROWS_BYTES + max(_PART_BYTES_MIN - size, 0)
 
 
+def thumbnail_bytes(version: ObjectVersion) -> int:
+    """Return what the version's thumbnail takes. It counts as metadata."""
+    thumbnail = thumbnail_of(version.attributes)
+    return 0 if thumbnail is None else thumbnail.size + part_overhead(thumbnail.size)
+
+
 def _data_overhead(version: ObjectVersion) -> int:
+    size = thumbnail_bytes(version) if version.attributes.entries else 0
     if version.kind is VersionKind.MULTIPART:
-        return version.parts * part_overhead(version.size // max(version.parts, 1))
-    return _BLOCK_ROWS_BYTES if version.kind is VersionKind.BLOCKS else 0
+        return size + version.parts * part_overhead(version.size // max(version.parts, 1))
+    return size + (_BLOCK_ROWS_BYTES if version.kind is VersionKind.BLOCKS else 0)
 
 
 def footprint_of(key: bytes, value: bytes | None) -> Footprint:

@@ -41,6 +41,7 @@ from garage_lite.core.model.objects import (
     ObjectMeta,
     ObjectVersion,
     VersionKind,
+    thumbnail_of,
     with_writer,
 )
 from garage_lite.core.model.quotas import Growth
@@ -130,6 +131,8 @@ class CopyRequest:
     """Whether the owner makes an earlier version current, with that version's encryption."""
     writer: str | None = None
     """See `with_writer`."""
+    with_thumbnail: bool = False
+    """Whether the copy gets the source's thumbnail. A restored version always does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,8 +195,16 @@ class Copies:
                 and await above < source.timestamp.clock
             ):
                 # The source was written between the two reads, and its copy must replace it.
-                return await self._copy(request, source, None), source
-            return await self._copy(request, source, above), source
+                above = None
+            copy = await self._copy(request, source, above)
+        if (request.with_thumbnail or request.is_restore) and thumbnail_of(source.attributes):
+            from garage_lite.core.store.objects.thumbnails import copy_thumbnail
+
+            origin = request.source.bucket, request.source.key, source
+            await copy_thumbnail(
+                self._storage, *origin, request.bucket, request.key, copy, is_counted=True
+            )
+        return copy, source
 
     async def _copy(
         self, request: CopyRequest, source: ObjectVersion, above: _Above

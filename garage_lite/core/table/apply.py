@@ -6,6 +6,7 @@ them. This module derives the changes of object versions, and triggers.py those 
 
 - A superseded version is deleted at once with its inline data. A cascade deletes its blocks or
   parts.
+- A cascade deletes a thumbnail when its version is removed, or when it loses a merge.
 - Pending data is marked done when it becomes part of a version or an upload. If the data was
   aborted earlier, the version or part is aborted too. The result is the same in either order of
   arrival.
@@ -35,7 +36,9 @@ from garage_lite.core.model.objects import (
     VersionKind,
     decode_summary,
     live_versions,
+    may_have_thumbnail,
     prunable_versions,
+    thumbnail_of,
 )
 from garage_lite.core.model.rowkeys import (
     BUCKET_ID,
@@ -101,6 +104,8 @@ def plan_changes(
         table = key[TABLE_AT]
         old = _old_object(batch, objects, key) if table == _OBJECT else batch.get(key)
         new = None if isinstance(change, Removal) else merge_rows(key, old, change.value)
+        if table == _OBJECT and old and new and may_have_thumbnail(old):
+            _drop_replaced_thumbnail(batch, change, old, new)
         if new != old:
             before.setdefault(key, old)
             batch.put(key, new, SUFFIX_BYTES.get(table, 0))
@@ -129,6 +134,17 @@ def _is_fenced(batch: WriteBatch, change: Change) -> bool:
         return False
     fence = fence_against(change, batch.get)
     return fence is PendingState.FENCED or fence is UploadState.FENCED
+
+
+def _drop_replaced_thumbnail(batch: WriteBatch, change: Change, old: bytes, new: bytes) -> None:
+    """Delete the thumbnail of the stored row or of the update if the merged row has another."""
+    assert isinstance(change, Update)
+    key, stamp = change.key, timestamp_of(change.key)
+    kept = ObjectVersion.decode(stamp, new).owned_ids
+    for value in (old, change.value):
+        thumbnail = thumbnail_of(ObjectVersion.decode(stamp, value).attributes)
+        if thumbnail is not None and thumbnail.data not in kept:
+            batch.cascade(rowkeys.bucket_of(key), thumbnail.data, CascadeKind.DATA, key)
 
 
 def _old_object(
@@ -223,8 +239,11 @@ def _pruned(
             left.append((key, version))
             continue
         new_to_this = key in changes or version.timestamp not in dropped
-        if version.timestamp not in stay and new_to_this and version.id not in kept:
-            batch.drop_data(bucket, version.kind, key)
+        if version.timestamp not in stay and new_to_this:
+            if version.id not in kept:
+                batch.drop_data(bucket, version.kind, key)
+            if (thumbnail := thumbnail_of(version.attributes)) is not None:
+                batch.cascade(bucket, thumbnail.data, CascadeKind.DATA, key)
         if version.timestamp in gone:
             batch.rows[key] = None
             continue
@@ -439,6 +458,8 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
             # A version that supersedes nothing has an id, and stays.
             is_superseded = floor is _ALL and is_older and old_floor is not _NONE
             if len(existing) > 1 or kind is None or not is_superseded:
+                return False
+            if may_have_thumbnail(old_value):
                 return False
             batch.drop_data(bucket, kind, old_key)
             batch.rows[old_key] = None

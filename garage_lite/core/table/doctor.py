@@ -45,7 +45,12 @@ from garage_lite.core.model.block_lists import (
 )
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.k2v import Counts, Item, counts_of
-from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, VersionKind
+from garage_lite.core.model.objects import (
+    LiveVersionFilter,
+    ObjectVersion,
+    VersionKind,
+    is_thumbnail,
+)
 from garage_lite.core.model.rowkeys import CascadeKind, Table, bucket_of, table_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.catalog_check import CatalogCheck
@@ -381,7 +386,7 @@ class _RowChecker:
         The write may never have finished, so only a block that is known to be lost is damage.
         """
         block, data = BlockHash(rowkeys.block_of(key)), DataId(key[rowkeys.TRAILING_ID])
-        if reference.deleted or block == self._last_block:
+        if reference.deleted or block == self._last_block or is_thumbnail(data):
             return
         if self._rows.with_prefix(rowkeys.pages_prefix(reference.bucket, data)):
             return

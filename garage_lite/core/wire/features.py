@@ -46,6 +46,7 @@ class Feature(Enum):
     SHARED_CIPHERTEXT = 3, "Restoring encrypted objects without rewriting them"
     JOINED_HISTORIES = 4, "Renaming to a name whose old versions expire"
     EXTENDED_GRANTS = 4, "Access without permanent deletion, or to a folder with * or ?"
+    THUMBNAILS = 4, "Storing thumbnails"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

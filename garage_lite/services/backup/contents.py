@@ -9,16 +9,19 @@ A generation holds the node's own row keys and values, but only the rows that a 
     K2V_ITEM                    the items that are not deleted
     NODE, NOTIFICATION          for a single node only
 
-A restore derives all other rows, such as counters and block references.
+A restore derives all other rows, such as counters and block references. Thumbnails are left out.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
+from garage_lite.core.errors import StorageFailed
 from garage_lite.core.model.block_lists import page_hashes
-from garage_lite.core.model.rowkeys import Table, table_of
+from garage_lite.core.model.objects import ObjectVersion, may_have_thumbnail, without_thumbnail
+from garage_lite.core.model.rowkeys import Table, table_of, timestamp_of
 from garage_lite.services.backup.repository.tables import Row
 
 CATALOG_TABLES: Final = (
@@ -52,6 +55,19 @@ REFERRING_TABLES: Final = (*EXTERNAL_TABLES, Table.PAGE)
 
 def is_external(key: bytes, value: bytes) -> bool:
     return len(value) > VALUE_BYTES_MAX and table_of(key) in EXTERNAL_TABLES
+
+
+def without_thumbnails(rows: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Return the rows of a source as they would be if no version had ever had a thumbnail."""
+
+    def plain(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+        if table_of(key) == Table.OBJECT:
+            with suppress(StorageFailed):  # `Staging.resolve` counts a malformed row.
+                version = ObjectVersion.decode(timestamp_of(key), value)
+                value = version._replace(attributes=without_thumbnail(version.attributes)).encode()
+        return key, value
+
+    return [plain(*row) if may_have_thumbnail(row[1]) else row for row in rows]
 
 
 def blobs_of(rows: Iterable[Row]) -> Iterator[bytes]:

@@ -35,7 +35,12 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
 from garage_lite.services.backup.changes import COMPARED_TABLES, Changes, StageEverything, Totals
-from garage_lite.services.backup.contents import BUCKET_TABLES, LOCAL_TABLES, TABLES
+from garage_lite.services.backup.contents import (
+    BUCKET_TABLES,
+    LOCAL_TABLES,
+    TABLES,
+    without_thumbnails,
+)
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.buffers import BUFFERS
@@ -245,7 +250,7 @@ class Copy:
             rows = [row for row in rows if bucket_of(row[0]) not in left_out]
             if resume is not None and (bucket := bucket_of(resume)) in left_out:
                 resume = after_prefix(resume[:2] + bucket)
-        return rows, resume
+        return without_thumbnails(rows), resume
 
     async def _stage(self, rows: list[StoredRow]) -> None:
         if rows:
@@ -347,7 +352,7 @@ class Copy:
         if has_uploads:
             await self._stage_prefix(uploads)
         await self._stage_prefix(name)
-        await self._stage(await self._source.current(name))
+        await self._stage(without_thumbnails(await self._source.current(name)))
         asked: set[bytes] = set()
         while prefixes := set(await run(staging.incomplete_content, name)) - asked:
             asked |= prefixes

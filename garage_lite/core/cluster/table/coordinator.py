@@ -149,10 +149,17 @@ class Tables(Protocol):
         Raises the error of a failed precondition, or StorageFailed.
         """
 
-    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+    async def rewrite_version(
+        self,
+        prefix: bytes,
+        version: ObjectVersion,
+        companions: Sequence[Update] = (),
+        checks: Sequence[Precondition] = (),
+    ) -> bool:
         """Merge a changed copy of a version into the stored one. Raises the errors of `write`.
 
         Return False, without writing, if the version is found to have been deleted since the read.
+        `companions` are written with it, and `checks` are as for `write`.
         """
 
     async def write_local_first(

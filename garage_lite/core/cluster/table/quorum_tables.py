@@ -260,7 +260,13 @@ class QuorumTables:
             raise
         return True
 
-    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+    async def rewrite_version(
+        self,
+        prefix: bytes,
+        version: ObjectVersion,
+        companions: Sequence[Update] = (),
+        checks: Sequence[Precondition] = (),
+    ) -> bool:
         rows = [Update(object_row(prefix, version.timestamp), version.encode())]
         if version.kind is VersionKind.INLINE:
             # A replica that missed the version must receive all of it.
@@ -268,7 +274,7 @@ class QuorumTables:
             if (content := await self._tables.get(key)) is None:
                 return False
             rows.append(Update(key, content))
-        await self._tables.write(rows, new=False)
+        await self._tables.write([*companions, *rows], checks=checks, new=False)
         return True
 
     async def write_local_first(

@@ -154,7 +154,13 @@ class SingleNodeTables:
     async def prepare(self, prefix: bytes, checks: Sequence[Precondition]) -> None:
         return None
 
-    async def rewrite_version(self, prefix: bytes, version: ObjectVersion) -> bool:
+    async def rewrite_version(
+        self,
+        prefix: bytes,
+        version: ObjectVersion,
+        companions: Sequence[Update] = (),
+        checks: Sequence[Precondition] = (),
+    ) -> bool:
         row = Update(object_row(prefix, version.timestamp), version.encode())
 
         def check_still_live() -> None:
@@ -164,7 +170,7 @@ class SingleNodeTables:
                 raise NoSuchVersion
 
         with suppress(NoSuchVersion):
-            await self._tables.write([row], check_still_live, new=False)
+            await self._tables.write([*companions, row], check_still_live, checks=checks, new=False)
             return True
         return False
 

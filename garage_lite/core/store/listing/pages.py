@@ -28,9 +28,11 @@ from garage_lite.core.model.objects import (
     TAG_WITH_ATTRIBUTES,
     LiveVersionFilter,
     ObjectVersion,
+    Thumbnail,
     VersionKind,
     storage_class_in,
     storage_class_of,
+    thumbnail_of,
 )
 from garage_lite.core.model.rowkeys import KEY_END, object_row, timestamp_of
 from garage_lite.core.store.listing.key_range import KeyRange, first_at, past_stem
@@ -51,6 +53,9 @@ class ListEntry(NamedTuple):
     """Number of parts, or 0 if the object is not multipart, as in `ObjectVersion`."""
     mtime_ms: int
     storage_class: str = STANDARD
+    content: bytes = b""
+    """The version's id. Like `thumbnail`, it is set only in a listing with file dates."""
+    thumbnail: Thumbnail | None = None
 
 
 class VersionEntry(NamedTuple):
@@ -106,6 +111,15 @@ class VersionPage:
     next: VersionListMarker | None = None
 
 
+def _as_file(entry: ListEntry, key: bytes, extra: bytes, attributes: list[Any]) -> ListEntry:
+    """Add what a listing for people shows. `attributes` are the fields after `extra`."""
+    name, size, etag, parts, mtime_ms, label, _, _ = entry
+    if extra:
+        mtime_ms = file_date_ms(msgpack.unpackb(extra)[0], mtime_ms)
+    thumbnail = thumbnail_of(LwwMap.unpack(attributes[0])) if attributes else None
+    return ListEntry(name, size, etag, parts, mtime_ms, label, timestamp_of(key).id, thumbnail)
+
+
 class ObjectPageBuilder:
     """Builds a page of current objects."""
 
@@ -147,7 +161,9 @@ class ObjectPageBuilder:
                 continue
             index += 1
             try:
-                tag, kind, mtime_ms, size, etag, parts, flags, _, extra, *_ = msgpack.unpackb(value)
+                tag, kind, mtime_ms, size, etag, parts, flags, _, extra, *more = msgpack.unpackb(
+                    value
+                )
             except (ValueError, TypeError) as error:
                 raise StorageFailed(f"an object's row can't be read: {error}") from error
             if tag not in _TAGS:
@@ -166,9 +182,10 @@ class ObjectPageBuilder:
                 return
             if group is None:
                 label = storage_class_in(extra) if extra else STANDARD
-                if self._file_dates and extra:
-                    mtime_ms = file_date_ms(msgpack.unpackb(extra)[0], mtime_ms)
-                self.page.entries.append(ListEntry(name, size, etag, parts, mtime_ms, label))
+                entry = ListEntry(name, size, etag, parts, mtime_ms, label)
+                self.page.entries.append(
+                    _as_file(entry, key, extra, more) if self._file_dates else entry
+                )
             else:
                 self.page.prefixes.append(group)
                 self.resume = key_range.past_common_prefix(group)

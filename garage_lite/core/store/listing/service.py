@@ -92,7 +92,8 @@ class Listing:
 
         A key is listed if its current version has data. With `inclusive`, `after` itself is
         included. `limit` counts keys and common prefixes together. With `file_dates`, an entry has
-        its file's own date if that is known. Raises StorageFailed if a row cannot be read.
+        its file's own date if that is known, its `content` and its `thumbnail`. Raises
+        StorageFailed if a row cannot be read.
         """
         key_range = KeyRange(Table.OBJECT, bucket, prefix, delimiter, TIMESTAMP_BYTES)
         builder = ObjectPageBuilder(key_range, after, inclusive, limit, file_dates)

@@ -9,6 +9,7 @@ delete          batched deletion of keys and versions
 delete_events   the notification events of deletions
 quotas          admits writes to buckets that have a quota
 attributes      mutable attributes of a version, such as tags
+thumbnails      the thumbnails of versions
 lock/           enforcement of Object Lock
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores

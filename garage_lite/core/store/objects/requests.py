@@ -20,7 +20,7 @@ from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import NoSuchKey, PreconditionFailed
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
-from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.model.objects import Checksum, ObjectVersion, without_thumbnail
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.sse_c import CustomerKey
 
@@ -47,7 +47,8 @@ class WriteCondition:
     if_match: str | None = None
     """A list of ETags, or `*` for any existing object."""
     if_version: ObjectVersion | None = None
-    """Requires that exactly this version is current and that its attributes are unchanged."""
+    """Requires that exactly this version is current and that its attributes are unchanged, apart
+    from its thumbnail."""
 
 
 def check_write(condition: WriteCondition | None, current: ObjectVersion | None) -> None:
@@ -60,7 +61,11 @@ def check_write(condition: WriteCondition | None, current: ObjectVersion | None)
     expected = condition.if_version
     if expected is not None and (current is None or current.timestamp != expected.timestamp):
         raise PreconditionFailed("Another version has become the current one.")
-    if expected is not None and current is not None and current.attributes != expected.attributes:
+    if (
+        expected is not None
+        and current is not None
+        and without_thumbnail(current.attributes) != without_thumbnail(expected.attributes)
+    ):
         raise PreconditionFailed("The current version changed during the request.")
     exists = current is not None and current.has_data
     unwanted = condition.if_none_match

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import BatchSizer, Tranquilizer, TransferCost, busy_us
+from garage_lite.core.block.refcount import references
 from garage_lite.core.block.resync import (
     RETRY_FIRST_US,
     BlockUse,
@@ -53,7 +54,17 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.metrics import Histogram
-from garage_lite.core.model.rowkeys import Table, after_prefix, block_of, local_row
+from garage_lite.core.model.block_lists import BlockRef
+from garage_lite.core.model.objects import is_thumbnail
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_prefix,
+    block_of,
+    block_ref_row,
+    block_refs_prefix,
+    local_row,
+)
+from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded, wait_for_event
 from garage_lite.core.workers.block.fetch_gate import FetchGate
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
@@ -380,6 +391,8 @@ class ResyncQueue:
                 if await self._skip_if_unused(block, due_us, entry):
                     return
                 if isinstance(error, BlockMissing) and store.has_all_disks:
+                    if await self._release_thumbnails(block):
+                        return
                     await self._note_not_found(block)
                 raise
             async with store.locks.hold(block):
@@ -393,6 +406,21 @@ class ResyncQueue:
             log.warning("block %s: %s", block.hex(), error.message)
             self.failed += 1
             await self._record_failure(block, due_us)
+
+    async def _release_thumbnails(self, block: BlockHash) -> bool:
+        """Delete the references to a lost block, and return True, if only thumbnails use it.
+
+        The block's entry stays due, and is then settled like that of any unreferenced block.
+        """
+        tables = self.store.tables
+        found = references(tables.latest().with_prefix(block_refs_prefix(block)))
+        live = [reference for reference in found if not reference.deleted]
+        if not live or not all(is_thumbnail(reference.data) for reference in live):
+            return False
+        for data, bucket, _ in live:
+            dead = Update(block_ref_row(block, data), BlockRef(bucket, deleted=True).encode())
+            await tables.write([dead], deletes_only=True)
+        return True
 
     async def _note_not_found(self, block: BlockHash) -> None:
         """Remember that no node has a block that stored data needs."""

@@ -141,7 +141,7 @@ async def _check_version(tables: TableCoordinator, cause: bytes, removed: bytes)
     """Allow the deletion if neither the version nor another version with the same data is live."""
     rows = await tables.versions(rowkeys.object_prefix_of(cause), [cause])
     versions = [ObjectVersion.decode(rowkeys.timestamp_of(key), value) for key, value in rows]
-    alive = any(version.id == removed for version in live_versions(versions))
+    alive = any(removed in version.owned_ids for version in live_versions(versions))
     return CascadeAction.DROP if alive else CascadeAction.DELETE
 
 

@@ -30,7 +30,7 @@ from garage_lite.core.model.block_lists import (
     decode_page,
     decode_part_list,
 )
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion, may_have_thumbnail
 from garage_lite.core.model.rowkeys import CascadeKind, Table, after_prefix, in_bucket, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.store.catalog.alias_check import find_alias_inconsistencies
@@ -247,8 +247,9 @@ async def _without_owner(scan: Scan, bucket: BucketId, kind: bytes, ids: set[byt
         return left
     async for key, value in _bucket_rows(scan, Table.OBJECT, bucket):
         stamp = timestamp_of(key)
-        if stamp.id in left and not ObjectVersion.decode(stamp, value).removed:
-            left.discard(stamp.id)
+        if stamp.id in left or may_have_thumbnail(value):
+            version = ObjectVersion.decode(stamp, value)
+            left.difference_update(() if version.removed else version.owned_ids)
     if kind == CascadeKind.PARTS:
         return left - set(await _uploads(scan, bucket, left, alive=True))
     async for _, value in _bucket_rows(scan, Table.PART_LIST, bucket):

@@ -11,7 +11,7 @@ from contextlib import aclosing, asynccontextmanager, contextmanager
 
 from garage_lite.core import errors
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.objects import ObjectVersion, VersionKind
+from garage_lite.core.model.objects import ObjectVersion, VersionKind, without_thumbnail
 from garage_lite.core.model.rowkeys import after_prefix, object_name_of, object_prefix, timestamp_of
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -47,7 +47,9 @@ def _local_errors() -> Iterator[None]:
 
 
 def _changed_ms(version: ObjectVersion) -> int:
-    stamps_us = [each.timestamp_us for each in version.attributes.entries.values()]
+    stamps_us = [
+        each.timestamp_us for each in without_thumbnail(version.attributes).entries.values()
+    ]
     return max(version.mtime_ms, max([version.timestamp.clock, *stamps_us]) // 1000)
 
 

@@ -49,7 +49,9 @@ def _contents(entries: Sequence[ListEntry], encoded: bool, owner: str) -> str:
             f"<Contents><Key>{name}</Key><LastModified>{iso_date(mtime_ms)}</LastModified>"
             f"<ETag>&quot;{etag_text(etag, parts)}&quot;</ETag><Size>{size}</Size>{owner}"
             f"<StorageClass>{label}</StorageClass></Contents>"
-            for name, (_, size, etag, parts, mtime_ms, label) in zip(names, entries, strict=True)
+            for name, (_, size, etag, parts, mtime_ms, label, _, _) in zip(
+                names, entries, strict=True
+            )
         ]
     )
 
