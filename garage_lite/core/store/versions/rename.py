@@ -55,6 +55,7 @@ from garage_lite.core.store.notifications import ObjectChange
 from garage_lite.core.store.objects.commit import placeholder_timestamp, reload_versioning
 from garage_lite.core.store.objects.delete import remove_plainly
 from garage_lite.core.store.objects.lock.changes import check_removable, remove_unless_locked
+from garage_lite.core.store.objects.thumbnails import copy_thumbnail
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions import rename_plan as plan
 from garage_lite.core.store.versions.rename_copy import Place, VersionCopy
@@ -333,11 +334,14 @@ class _Rename:
         copy = plan.copy_of(version, stamp, supersedes, self._now_us())
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)
-            return await storing.store(self._renames.encrypting)
+            copy = await storing.store(self._renames.encrypting)
         except ContentGone as error:
             if await self._is_live(self._source, version):
                 raise BlockMissing("the object's content was lost with damaged metadata") from error
             raise _Changed from error
+        origin = bucket.id, self._request.source, version
+        await copy_thumbnail(self._storage, *origin, bucket, key, copy, is_counted=False)
+        return copy
 
     def _now_us(self) -> int:
         return self._tables.next_timestamp()

@@ -30,6 +30,7 @@ from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, R
 from garage_lite.core.model.objects import (
     IMPORTED,
     RENAMED_FROM,
+    THUMBNAIL,
     ObjectVersion,
     Supersedes,
     VersionKind,
@@ -42,8 +43,8 @@ TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES
 _FIRST_POSITION: Final = b"\xff" * _POSITION_BYTES
 BOTTOM: Final = VersionTimestamp(0, 0, VersionId(b"\xff" * VERSION_ID_BYTES))
 """The timestamp below which the first history is put that goes below all other versions."""
-_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM)
-"""Attributes that are true only under the old name."""
+_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, THUMBNAIL)
+"""Attributes that are true only under the old name. A copy gets a thumbnail of its own."""
 
 
 class Obstacle(Enum):

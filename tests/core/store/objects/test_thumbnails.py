@@ -14,6 +14,8 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.thumbnails import read_thumbnail, store_thumbnail
+from garage_lite.core.store.versions.rename import Renames
+from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
 from garage_lite.services.transfer.mirror.source import _changed_ms
@@ -111,6 +113,21 @@ async def test_a_copy_shares_it_only_on_request(w: World) -> None:
     await w.cascade()
     assert [each and each.width for each in await listed(w)] == [None, 4000]
     assert (await read(w, b"with"), w.stored()) == (IMAGE, blocks)
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+async def test_those_of_all_versions_follow_a_rename(w: World, is_encrypted: bool) -> None:
+    w.versioning(Versioning.ENABLED)
+    for seed in range(2):
+        request = PutRequest(w.bucket, KEY, Bytes(pattern(500, seed)), sse_s3=is_encrypted)
+        await store(w, await w.objects.put(request), jpeg(seed))
+    blocks = w.stored()
+    w.quotas(1, None)
+    await Renames(w.storage, None).rename(RenameRequest(w.bucket, KEY, b"new", authorize=None))
+    assert (await w.left()).pages == 4
+    versions = (await Listing(w.tables).versions(w.bucket.id)).entries
+    assert [await read(w, b"new", each.version_id) for each in versions] == [jpeg(1), jpeg(0)]
+    assert is_encrypted or w.stored() == blocks
 
 
 async def test_it_is_encrypted_like_its_file(w: World) -> None:
