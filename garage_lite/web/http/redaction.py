@@ -1,4 +1,4 @@
-"""Removes share tokens and signatures from request targets, for logs and traces.
+"""Removes share tokens, signatures and other secrets from request targets, for logs and traces.
 
 A server decodes a target before it uses it, so a secret works however it is percent-encoded. A link
 that was damaged on its way is refused, but still contains its token.
@@ -27,10 +27,14 @@ _LINK: Final = re.compile(
 )
 """A link as the whole path, or inside another path or a parameter if it is long enough."""
 _PARAMETERS: Final = re.compile(
-    r"((?:x-amz-|%)[^=&]{0,64}|Signature|AWSAccessKeyId)=[^&]*", re.IGNORECASE
+    r"((?:x-amz-|%)[^=&]{0,64}|Signature|AWSAccessKeyId|access|\bcode|password)=[^&]*",
+    re.IGNORECASE,
 )
-"""Parameters that may be secret. Every name with an encoded character counts."""
-_ENCODED_SIGNATURE: Final = re.compile(r"(Signature%(?:25){0,3}3D)[^&]*", re.IGNORECASE)
+"""Parameters that may be secret. Every name with an encoded character counts. `access` proves a
+link's password, and `code` is an invitation that was sent to the wrong port."""
+_ENCODED_SIGNATURE: Final = re.compile(
+    r"((?:Signature|access|code)%(?:25){0,3}3D)[^&]*", re.IGNORECASE
+)
 
 
 def redacted(target: str) -> str:

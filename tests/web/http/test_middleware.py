@@ -21,6 +21,10 @@ def test_the_line_of_a_request() -> None:
     [
         ("/b/k?x-id=GetObject", "/b/k?x-id=GetObject"),
         ("/b/k?X-Amz-Signature=5ec4e7&a=b", "/b/k?X-Amz-Signature=...&a=b"),
+        ("/_s/abc?file=a&access=5ec4e7.1&zip", "/_s/...?file=a&access=...&zip"),
+        ("/_s/abc?%61ccess=5ec4e7", "/_s/...?%61ccess=..."),
+        ("/b/k?next=%2F%3Faccess%3D5ec4e7", "/b/k?next=%2F%3Faccess%3D..."),
+        ("/welcome?code=5ec4e7&barcode=1", "/welcome?code=...&barcode=1"),
         ("/b/k?x-amz-security-token=5ec4e7", "/b/k?x-amz-security-token=..."),
         ("/b/k?Signature=5ec4e7&AWSAccessKeyId=GK", "/b/k?Signature=...&AWSAccessKeyId=..."),
         ("/b/é?é", "/b/\\xe9?\\xe9"),
