@@ -40,8 +40,11 @@ def document(
         f'<!doctype html><html lang="{ctx.language}"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
         '<meta name="color-scheme" content="light dark">'
+        '<meta name="theme-color" content="#0a6c5a">'
         f"<title>{escape(title)} – Garage Lite</title>"
         '<link rel="icon" href="/static/icon.svg" type="image/svg+xml">'
+        '<link rel="apple-touch-icon" href="/static/icon-180.png">'
+        '<link rel="manifest" href="/static/app.webmanifest">'
         '<link rel="stylesheet" href="/static/style.css">'
         f'<link rel="stylesheet" href="/static/setup.css">{modules}</head>'
         '<body><div class="page narrow stack wide"><header class="spread"><span class="brand">'

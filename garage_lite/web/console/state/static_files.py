@@ -29,6 +29,7 @@ _TYPES: Final = {
     ".png": "image/png",
     ".svg": "image/svg+xml",
     ".txt": "text/plain; charset=utf-8",
+    ".webmanifest": "application/manifest+json",
 }
 """The file types that are served. Other files, such as the list of vendored libraries, are not."""
 _PANEL_SECTIONS: Final = """
@@ -42,6 +43,9 @@ _BACKUP_SETTINGS: Final = """
 """
 _SERVER_RENDERED: Final = """
     claim.far claim.intro claim.no_code claim.password claim.taken claim.way claim.wrong
+    cluster.backup cluster.new cluster.restore cluster.string connect.acls connect.domain
+    connect.intro connect.password done.backup done.restored done.second
+    place.alone place.intro place.joins place.zone_hint
     login.forgot login.remember login.reset login.wait login.wrong
     storage.backup_source storage.broken
     storage.has_node storage.holds storage.intro storage.no_ storage.occupied storage.permission

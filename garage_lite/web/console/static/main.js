@@ -7,7 +7,14 @@ import { html, render } from "./view.js";
 
 const theme = localStorage.getItem("theme");
 if (theme) document.documentElement.dataset.theme = theme;
-await loadTexts(preferredLanguage());
-Object.assign(user, await request("/api/session"));
+try {
+  await loadTexts(preferredLanguage());
+  Object.assign(user, await request("/api/session"));
+} catch (error) {
+  // The login page says what is wrong. On a phone's home screen, a blank page can't be reloaded.
+  if (error.status === 503) location.assign(`/login${location.hash}`);
+  else if (error.status !== 401) setTimeout(() => location.reload(), 5000);
+  throw error;
+}
 document.querySelector("noscript")?.remove();
 render(html`<${Shell} />`, document.body);

@@ -48,7 +48,7 @@ function LazyPanel({ panel, parts, query }) {
     panel.load().then(({ Panel }) => setLoaded({ Panel }), (error) => setLoaded({ error }));
   }, []);
   const error = broken ?? loaded.error;
-  if (error) return html`<div class="page"><${Notice} kind="bad">${t("shell.broken")} ${errorText(error)}<//></div>`;
+  if (error) return html`<div class="page"><${Notice} kind="bad" action=${html`<a href="/">${t("error.back")}</a>`}>${t("shell.broken")} ${errorText(error)}<//></div>`;
   if (!loaded.Panel) return html`<div class="page"><${Spinner} /></div>`;
   return html`<div class="page stack wide"><${loaded.Panel} parts=${parts} query=${query} /></div>`;
 }
