@@ -9,7 +9,8 @@ program.
       CallerError
         NotFound            NoSuchBucket NoSuchKey KeyIsDeleted NoSuchVersion NoSuchUpload
                             NoSuchAccessKey NoSuchAdminToken
-        Forbidden           AccessDenied (ObjectLocked) KeyExpired QuotaExceeded
+        Forbidden           AccessDenied (ObjectLocked) KeyExpired
+                            QuotaExceeded (AccountQuotaExceeded)
         Conflict            BucketAlreadyExists BucketAlreadyOwned BucketNotEmpty
                             UploadsInProgress AliasTaken KeyAlreadyExists OperationAborted
                             Fenced (GivenUp) VersioningChanged InvalidBucketState
@@ -123,6 +124,10 @@ class KeyExpired(Forbidden):
 
 class QuotaExceeded(Forbidden):
     """The bucket's quota would be exceeded."""
+
+
+class AccountQuotaExceeded(QuotaExceeded):
+    """The account's quota would be exceeded."""
 
 
 class Conflict(CallerError):

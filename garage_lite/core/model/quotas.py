@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from operator import add, sub
 from typing import Final, NamedTuple
 
-from garage_lite.core.errors import QuotaExceeded
+from garage_lite.core.errors import AccountQuotaExceeded, QuotaExceeded
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket
@@ -211,7 +211,7 @@ def check_total(size_max: int, usage: Usage, growth: Growth, others: Growth) -> 
     if in_use := _size_excess(size_max, usage, growth, others):
         quota = f"This write would exceed the account's quota of {format_count(size_max, 'byte')}."
         remedy = "Delete some of them, or ask the administrator for more space."
-        raise QuotaExceeded(" ".join([quota, in_use, remedy]))
+        raise AccountQuotaExceeded(" ".join([quota, in_use, remedy]))
 
 
 def _size_excess(size_max: int, usage: Usage, growth: Growth, others: Growth) -> str | None:

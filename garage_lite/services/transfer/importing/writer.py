@@ -70,6 +70,8 @@ def local_errors() -> Iterator[None]:
         yield
     except (errors.PreconditionFailed, errors.NoSuchKey, errors.NoSuchVersion) as error:
         raise ObjectChanged("The object was changed here during the import.") from error
+    except errors.AccountQuotaExceeded as error:
+        raise FatalError(error.message) from error
     except errors.QuotaExceeded as error:
         raise FatalError(f"The bucket's quota is used up. {error.message}") from error
     except errors.NoSuchBucket as error:

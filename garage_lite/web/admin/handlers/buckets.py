@@ -12,6 +12,7 @@ from garage_lite.core.errors import AccessDenied, NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
 from garage_lite.core.model.access.exposure import PublicRoute, public_routes, unblocked_routes
 from garage_lite.core.model.access.settings import policy_of, public_access
+from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import ANONYMOUS_POLICY
 from garage_lite.core.store.bucket_config import BucketConfig
@@ -292,6 +293,9 @@ async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]
         ]
     if bucket.versioning.value:
         shown["versioning"] = Versioning(bucket.versioning.value).name.capitalize()
+    creator = context.catalog.account(bucket.documents.get(CREATOR) or "")
+    if creator is not None and creator.quota is not None:
+        shown["accountQuota"] = {"account": creator.name, "maxSize": creator.quota}
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public

@@ -19,6 +19,7 @@ export class ApiError extends Error {
     // These messages are written for S3 clients, with node ids and commands.
     if (/required nodes responded.* is not connected/.test(this.message)) return t("error.nodes_offline");
     if (/storage limit reached: node/.test(this.message)) return t("error.storage_limit");
+    if (/exceed the account's quota/.test(this.message)) return t("error.account_quota");
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : serverText(this.message);
@@ -106,13 +107,18 @@ export function useQuery(fetchData, inputs, seconds = 0) {
   useEffect(() => {
     setState({});
     let timer;
+    let isDue = document.hidden; // A page in a background tab loads when it is first shown.
     const poll = async () => {
       if (!document.hidden) await reload();
       if (seconds && timer !== null) timer = setTimeout(poll, seconds * 1000);
     };
-    const onVisibilityChange = () => document.hidden || reload();
+    const onVisibilityChange = () => {
+      if (document.hidden || !(seconds || isDue)) return;
+      isDue = false;
+      reload();
+    };
     poll();
-    if (seconds) document.addEventListener("visibilitychange", onVisibilityChange);
+    document.addEventListener("visibilitychange", onVisibilityChange);
     return () => {
       clearTimeout(timer);
       timer = null;

@@ -1,7 +1,21 @@
 // Converts dropped or selected files to a list of {path, file}, keeping their relative paths.
+import { toast } from "./parts/toasts.js";
+import { sanitizeName, t } from "./texts.js";
 
-/** The files that macOS and Windows put in folders by themselves are left out of a folder's upload. */
-const isWanted = ({ path }) => !/\/(\.DS_Store|Thumbs\.db)$/.test(path);
+// What operating systems put in folders by themselves. The page of an upload link has a copy.
+const SYSTEM_FILE =
+  /(^|\/)(\._[^/]*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini)$/i;
+const SYSTEM_FOLDER =
+  /(^|\/)(__MACOSX|\.AppleDouble|\.Spotlight-V100|\.fseventsd|@eaDir|System Volume Information)\//;
+
+/** Leave out system files and say so. A file that is chosen alone is always wanted. */
+function wanted(found) {
+  if (found.length === 1 && !found[0].path.includes("/")) return found;
+  const isSystem = ({ path }) => SYSTEM_FILE.test(path) || SYSTEM_FOLDER.test(path);
+  const left = found.filter(isSystem);
+  if (left.length) toast(t("files.left_out", { n: left.length, name: sanitizeName(left[0].file.name) }));
+  return found.filter((each) => !isSystem(each));
+}
 
 /** Return the files of a drop event, including the contents of folders. */
 export async function droppedFiles(transfer) {
@@ -13,7 +27,7 @@ export async function droppedFiles(transfer) {
     if (one instanceof File) found.push({ path: one.name, file: one });
     else await walk(one, "", found);
   }
-  return found.filter(isWanted);
+  return wanted(found);
 }
 
 async function walk(entry, above, found) {
@@ -33,4 +47,4 @@ async function walk(entry, above, found) {
 
 /** Return the files of an <input type="file">, with or without `webkitdirectory`. */
 export const chosenFiles = (input) =>
-  [...input.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })).filter(isWanted);
+  wanted([...input.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })));

@@ -11,6 +11,7 @@ import { bucketName } from "../typed.js";
 import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { quotaText } from "./accounts/grants.js";
+import { AccountQuota } from "./bucket/quotas.js";
 import { Bucket } from "./bucket/bucket.js";
 import { nameOf } from "./bucket/name.js";
 import { StateTags } from "./bucket/state.js";
@@ -61,7 +62,7 @@ function Table({ buckets }) {
             ${" "}<${StateTags} bucket=${bucket} /></th>
           <td class="number">${"bytes" in bucket ? bytes(bucket.bytes) : "–"}</td>
           <td class="number wide-only">${"bytes" in bucket ? number(bucket.objects) : "–"}</td>
-          <td class="wide-only"><${Limit} bucket=${bucket} /></td>
+          <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td>
         </tr>`,
       )}</tbody>
     </table></div>`;
@@ -71,7 +72,7 @@ function Limit({ bucket }) {
   const { maxSize, maxObjects } = bucket.quotas;
   if (bucket.member && !("bytes" in bucket && (maxSize ?? maxObjects))) return "–";
   if (maxSize === null && maxObjects === null)
-    return html`<span class="soft">${t("buckets.unlimited")}</span>`;
+    return !bucket.accountQuota && html`<span class="soft">${t("buckets.unlimited")}</span>`;
   const full = Math.max(
     maxSize ? bucket.bytes / maxSize : 0,
     maxObjects ? bucket.objects / maxObjects : 0,

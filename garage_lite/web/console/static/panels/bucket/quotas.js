@@ -3,8 +3,17 @@ import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { reloadAfter } from "../../parts/toasts.js";
-import { t } from "../../texts.js";
+import { to } from "../../router.js";
+import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
+
+/** The quota of the account that the bucket counts against, if there is one. */
+export function AccountQuota({ bucket: { accountQuota } }) {
+  if (!accountQuota) return null;
+  const { account, maxSize } = accountQuota;
+  return html`<a class="small-text" href=${to("accounts", account)}>
+    ${t("quotas.account", { size: bytes(maxSize), name: sanitizeName(account) })}</a>`;
+}
 
 export function Quotas({ bucket, reload }) {
   const { maxSize, maxObjects } = bucket.quotas;
@@ -17,6 +26,7 @@ export function Quotas({ bucket, reload }) {
   return html`
     <section class="card"><form class="stack" onSubmit=${submit}>
       <div><h2>${t("quotas.title")}</h2><p class="hint">${t("quotas.hint")}</p></div>
+      <${AccountQuota} bucket=${bucket} />
       <div class="grid">
         <${Field} label=${t("quotas.size")} name="size" type="number" min="0.001" step="any" inputmode="decimal"
           placeholder=${t("buckets.unlimited")} defaultValue=${maxSize === null ? "" : toGigabytes(maxSize)} />

@@ -6,6 +6,7 @@ import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
+import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 
@@ -44,7 +45,7 @@ export function ShareDialog({ bucket, object, close }) {
           link.id &&
           html`<a href=${to("buckets", bucket.id, "access")} onClick=${close}>${t("links.manage")}</a>`
         }</p>
-        ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t("sharing.near", { host: new URL(link.url).hostname })}<//>`}
+        ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
         ${
           link.id
             ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
