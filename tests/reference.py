@@ -24,12 +24,13 @@ from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.core.limits import MIB
 from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.model.access import actions, conditions
+from garage_lite.core.model.access.implied import SOURCE_RULES, Need
 from garage_lite.services.operations import OPERATIONS as ADMIN_OPERATIONS
 from garage_lite.web.admin import metrics
 from garage_lite.web.admin.manual import DIRECTORY
 from garage_lite.web.admin.prometheus import Exposition
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
-from garage_lite.web.s3.auth.actions import RULES, SOURCE_RULES, Need
+from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS as S3_OPERATIONS
 from tests.web.admin.conftest import lone_node

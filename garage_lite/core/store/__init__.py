@@ -1,5 +1,6 @@
 """The storage operations behind the S3, K2V and Admin APIs, built on the table and block
-coordinators. This package knows nothing of HTTP, and callers authorize requests first.
+coordinators. This package knows nothing of HTTP, and callers authorize requests first, except
+those of the file service.
 
     buckets         create and delete buckets; aliases, permissions and configuration
     bucket_settings the table of a bucket's settings
@@ -17,6 +18,7 @@ coordinators. This package knows nothing of HTTP, and callers authorize requests
     purge_plan      which writes a purge removes
     restore_plan    what a restore to an earlier time does to each key
     catalog/        cache and transactions for the tables that every node stores
+    files/          the file service, which acts for a principal
     objects/        put, read and delete object versions
     keyring/        the cluster keys of SSE-S3
     listing/        ListObjects and ListObjectVersions

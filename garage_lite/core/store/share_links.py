@@ -33,10 +33,8 @@ from garage_lite.core.limits import (
     SHARE_LINKS_MAX,
 )
 from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, PUT_OBJECT
-from garage_lite.core.model.access.conditions import OPERATION, PREFIX, Facts
-from garage_lite.core.model.access.settings import ANONYMOUS_ID, Block, blocks, permits
+from garage_lite.core.model.access.conditions import OPERATION, PREFIX
 from garage_lite.core.model.access.variables import USERNAME
-from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.settings import SharedSettings
 
@@ -126,45 +124,22 @@ def _is_valid(catalog: CatalogCache, link: ShareLink, revoked: set[str], now_ms:
     return now_ms < link.expires_ms and link.id not in revoked
 
 
-def link_permits(
-    catalog: CatalogCache, link: ShareLink, bucket: Bucket, action: str, key: str, facts: Facts
-) -> bool:
-    """Make every access decision of a valid link. For a listing, `key` is the listed folder."""
-    is_within = key == link.key if link.kind == LinkKind.FILE else key.startswith(link.key)
-    if not is_within or action not in LINK_ACTIONS[link.kind] or blocks(bucket, Block.POLICY):
-        return False
-    target, known = _target(action, key, facts)
-    return _creator_may(catalog, link, action, key, facts) and permits(
-        bucket, action, ANONYMOUS_ID, target, known, granted=True
-    )
-
-
-def _target(action: str, key: str, facts: Facts) -> tuple[str | None, Facts]:
-    return (None, _with_fact(facts, PREFIX, key)) if action == LIST_BUCKET else (key, facts)
-
-
-def _with_fact(facts: Facts, key: str, value: str) -> Facts:
-    return lambda name: (value,) if name == key else facts(name)
-
-
-def _creator_may(
-    catalog: CatalogCache, link: ShareLink, action: str, key: str, facts: Facts
-) -> bool:
-    """A link never gives more than its account has now."""
-    if not link.account:
-        return True
-    if (account := catalog.account(link.account)) is None or not account.is_active:
-        return False
-    facts = _with_fact(_with_fact(facts, USERNAME, account.name), OPERATION, "")
-    target, known = _target(action, key, facts)
-    return catalog.identity(account.id).permits(
-        catalog.bucket_by_id(link.bucket_id), action, target, known
-    )
-
-
 def is_suspended(catalog: CatalogCache, link: ShareLink) -> bool:
-    """Return whether a valid link's account is disabled, or may no longer share this."""
-    return not _creator_may(catalog, link, LINK_ACTIONS[link.kind][0], link.key, lambda name: None)
+    """Return whether a valid link's account is disabled, or may no longer share this.
+
+    core/store/files/rights.py decides each request.
+    """
+    if not link.account:
+        return False
+    if (account := catalog.account(link.account)) is None or not account.is_active:
+        return True
+    action = LINK_ACTIONS[link.kind][0]
+    known = {USERNAME: (account.name,), OPERATION: ("",)}
+    target = None if action == LIST_BUCKET else link.key
+    if target is None:
+        known[PREFIX] = (link.key,)
+    bucket = catalog.bucket_by_id(link.bucket_id)
+    return not catalog.identity(account.id).permits(bucket, action, target, known.get)
 
 
 def valid_links(catalog: CatalogCache, now_ms: int) -> list[ShareLink]:

@@ -10,15 +10,20 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.model.access.conditions import is_within
 from garage_lite.core.ports import Clock
-from garage_lite.web.http.response import Connection
+from garage_lite.core.store.files.principal import Client
 
 UNIX: Final = "unix"
 """The entry of `trusted_proxies` that stands for the clients of a Unix socket."""
 _HOPS_MAX: Final = 16
+
+
+class HasTransport(Protocol):
+    @property
+    def transport(self) -> asyncio.Transport | None: ...
 
 
 class Origin(NamedTuple):
@@ -44,7 +49,7 @@ class Environment:
         self._of_connection = lru_cache(maxsize=256)(self._direct)
         self._of_hop = lru_cache(maxsize=256)(self._hop)
 
-    def origin(self, connection: Connection, header: Callable[[str], str | None]) -> Origin:
+    def origin(self, connection: HasTransport, header: Callable[[str], str | None]) -> Origin:
         """Return the origin of a request. `header` looks up a header by its lower-case name."""
         transport = connection.transport
         if transport is None:
@@ -63,6 +68,12 @@ class Environment:
         if scheme := header("x-forwarded-proto"):
             secure = scheme.rpartition(",")[2].strip().lower() == "https"
         return Origin(address, secure)
+
+    def client(self, connection: HasTransport, header: Callable[[str], str | None]) -> Client:
+        """Return the sender of a request, as the file service sees it."""
+        address, secure = self.origin(connection, header)
+        version = tls_version(connection.transport)
+        return Client(address, secure, version, header("user-agent"), header("referer"))
 
     def _direct(self, peer: object, is_plain: bool) -> tuple[Origin, bool]:
         address, trusted = (

@@ -4,25 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
-from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import check_key
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.media_types import is_compressible, media_type
-from garage_lite.web.s3.protocol.errors import S3Error
-from garage_lite.web.s3.protocol.headers import NAMES, http_date, read_condition, requested_range
+from garage_lite.web.s3.protocol.delivery import delivery_of
+from garage_lite.web.s3.protocol.headers import NAMES, validator_headers
 from garage_lite.web.site.access import ReadCheck
 from garage_lite.web.site.encodings import Coding, accepted
 from garage_lite.web.site.source import PageSource
-
-_NOT_MODIFIED_HEADERS: Final = frozenset(
-    ["ETag", "Last-Modified", "Cache-Control", "Expires", "Vary"]
-)
-"""Headers that a 304 response repeats (RFC 9110, section 15.4.5)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +28,12 @@ class PageRequest:
     accept_encoding: str | None
     header: Callable[[str], str | None]
     """Looks up the request's conditional and range headers."""
-    may_read: ReadCheck | None
+    may_read: ReadCheck
 
 
-async def has_readable_object(source: PageSource, key: bytes, may_read: ReadCheck | None) -> bool:
+async def has_readable_object(source: PageSource, key: bytes, may_read: ReadCheck) -> bool:
     version = await find(source, key)
-    return version is not None and (may_read is None or may_read(key, version))
+    return version is not None and may_read(key, version)
 
 
 async def find(source: PageSource, key: bytes) -> ObjectVersion | None:
@@ -55,7 +48,7 @@ async def serve_page(source: PageSource, request: PageRequest) -> HttpResponse |
     condition or an unsatisfiable range, and Unavailable.
     """
     page = await find(source, request.key)
-    if request.may_read is not None and not request.may_read(request.key, page):
+    if not request.may_read(request.key, page):
         raise AccessDenied
     if page is None:
         return None
@@ -69,19 +62,16 @@ async def serve_page(source: PageSource, request: PageRequest) -> HttpResponse |
         varies = True
         version, coding = await select_variant(source, page, request)
     headers = page_headers(page, version, content_type, coding, varies=varies)
-    if is_unmodified(version, request):
-        kept = [pair for pair in headers if pair[0] in _NOT_MODIFIED_HEADERS]
-        return HttpResponse(304, kept, error_code="NotModified")
-    bounds = requested_range(request.header, version) if request.with_content else None
-    start, end = bounds or (0, version.size)
-    reply = HttpResponse(request.status, headers)
-    if bounds is not None:
-        reply.status = 206
-        headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
+    delivery = delivery_of(request.header, version, with_range=request.with_content)
+    reply = delivery.response(headers)
+    if delivery.status == 304:
+        return reply
+    if delivery.status == 200:
+        reply.status = request.status
     if request.with_content:
-        await source.attach(reply, request.key, version, start, end)
+        await source.attach(reply, request.key, version, delivery.start, delivery.end)
     else:
-        reply.length = end - start
+        reply.length = delivery.end - delivery.start
     return reply
 
 
@@ -97,7 +87,7 @@ async def select_variant(
     for version, coding in zip(found, codings, strict=True):
         if version is None:
             continue
-        is_readable = not request.may_read or request.may_read(request.key + coding.suffix, version)
+        is_readable = request.may_read(request.key + coding.suffix, version)
         if is_readable and not version.meta.needs_customer_key:
             return version, coding
     return page, None
@@ -112,12 +102,7 @@ def page_headers(
     varies: bool,
 ) -> list[tuple[str, str]]:
     """Return the response headers. `version` is the page itself or its precompressed variant."""
-    headers = [
-        ("Content-Type", content_type),
-        ("ETag", f'"{version.etag_text}"'),
-        ("Last-Modified", http_date(version.mtime_ms // 1000)),
-        ("Accept-Ranges", "bytes"),
-    ]
+    headers = [("Content-Type", content_type), *validator_headers(version)]
     for name, value in page.meta.headers:
         if name not in ("content-type", REDIRECT_LOCATION_HEADER):
             headers.append((NAMES.get(name, name), value))
@@ -126,18 +111,3 @@ def page_headers(
     if varies:
         headers.append(("Vary", "Accept-Encoding"))
     return headers
-
-
-def is_unmodified(version: ObjectVersion, request: PageRequest) -> bool:
-    """Return whether the client's cached copy is current. Raises S3Error if a condition fails."""
-    condition = read_condition(request.header)
-    if condition is None:
-        return False
-    outcome, header = condition.outcome(version)
-    if outcome is ConditionOutcome.FAILED:
-        raise S3Error(
-            "PreconditionFailed",
-            "At least one of the pre-conditions you specified did not hold",
-            ("Condition", header),
-        )
-    return outcome is ConditionOutcome.NOT_MODIFIED

@@ -184,7 +184,7 @@ class SiteService:
         self, bucket: Bucket, source: PageSource, step: RoutingStep, exchange: HttpExchange
     ) -> HttpResponse | None:
         """Return the response of one step, or None if its object does not exist."""
-        may_read = read_check(bucket, exchange, self._environment)
+        may_read = read_check(self._context.catalog, bucket, exchange, self._environment)
         if isinstance(step, RedirectStep):
             index = step.if_exists
             if index and not await has_readable_object(source, index, may_read):
@@ -254,9 +254,7 @@ def status_text(status: int) -> str:
     return f"{status} {HTTPStatus(status).phrase}"
 
 
-def page_request(
-    step: ServeStep, exchange: HttpExchange, may_read: ReadCheck | None
-) -> PageRequest:
+def page_request(step: ServeStep, exchange: HttpExchange, may_read: ReadCheck) -> PageRequest:
     """Return the page request for a step.
 
     Conditions and ranges are ignored if the page is served in place of the requested one.

@@ -2,6 +2,9 @@
 
 wildcard    matching of `*` and `?` in linear time
 actions     the actions that a policy can name
+facts       what an operation does to its target, whichever front end asks for it
+implied     the table of the actions that each operation implies
+authority   evaluates that table for one requester
 conditions  condition keys and operators
 statements  a compiled policy and its evaluation
 parser      validation and compilation of a policy's text

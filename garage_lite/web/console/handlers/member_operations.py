@@ -14,6 +14,7 @@ from garage_lite.core.limits import ACCOUNT_KEYS_MAX
 from garage_lite.core.model.accounts import NAME_CHARS_MAX, Level
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.bucket_settings import SETTINGS, WEBSITE, ShownTo
+from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.access_keys import key_json
 from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS
@@ -24,7 +25,7 @@ from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.console.state.rights import Rights, may_create, not_yours, require_own_key
+from garage_lite.web.console.state.rights import may_create, require_own_key, rights_of
 
 ALIASES_MAX: Final = 20
 """The names that a member can ever give a bucket. Each domain among them needs a certificate."""
@@ -69,7 +70,7 @@ async def _run(
             return await _on_bucket(ctx, operation, rule, fields)
         case Scope.BUCKET_LIST:
             buckets = admin.catalog.buckets()
-            return [await _shown(ctx, each) for each in buckets if Rights(ctx, each).sees_bucket]
+            return [await _shown(ctx, each) for each in buckets if rights_of(ctx, each).sees_bucket]
         case Scope.NEW_BUCKET:
             return await _create_bucket(ctx, AdminFields(fields).text("globalAlias"))
         case Scope.KEY:
@@ -98,7 +99,7 @@ def _visible(ctx: RequestContext, bucket_id: Any) -> Bucket:
         bucket = existing_bucket(ctx.node.admin, str(bucket_id))
     except AdminError:
         raise not_yours() from None
-    if not Rights(ctx, bucket).sees_bucket:
+    if not rights_of(ctx, bucket).sees_bucket:
         raise not_yours()
     return bucket
 
@@ -109,7 +110,7 @@ def _is_owner(ctx: RequestContext, bucket: Bucket) -> bool:
 
 
 async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
-    full, rights = await bucket_json(ctx.node.admin, bucket.id), Rights(ctx, bucket)
+    full, rights = await bucket_json(ctx.node.admin, bucket.id), rights_of(ctx, bucket)
     manages = rights.may(_SETTING_ACTIONS[UPDATED_MEMBERS[WEBSITE]])
     audiences = (ShownTo.MEMBERS, ShownTo.MANAGERS) if manages else (ShownTo.MEMBERS,)
     names = _SHOWN.split() + [each.json_name for each in SETTINGS if each.shown_to in audiences]
@@ -144,7 +145,7 @@ async def _on_bucket(
     ctx: RequestContext, operation: AdminOperation, rule: MemberRule, fields: dict[str, Any]
 ) -> Any:
     bucket = _visible(ctx, fields.get("id" if "id" in operation.query else "bucketId"))
-    rights, actions = Rights(ctx, bucket), list(rule.actions)
+    rights, actions = rights_of(ctx, bucket), list(rule.actions)
     if rule.scope is Scope.BUCKET_SETTINGS:
         actions += (_SETTING_ACTIONS[each] for each in _only(fields.get("body"), _SETTING_ACTIONS))
     if (

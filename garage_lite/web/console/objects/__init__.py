@@ -1,10 +1,10 @@
 """The endpoints of the console's file browser. A request names the bucket by its id in the path and
-the object key in the query string, because browsers remove `..` from paths.
+the object key in the query string, because browsers remove `..` from paths. They parse
+and format, and leave the work and all access decisions to core/store/files/.
 
     request          bucket and key lookup, error reporting and streaming
     browse           listing folders and deleting objects
     sorted_listing   sorting and searching a whole folder
-    ordering         sort orders and name matching
     move             copying, moving and renaming
     download         downloads and previews
     archive          zip archives of folders and selections

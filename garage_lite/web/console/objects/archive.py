@@ -7,56 +7,53 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.model.access.actions import (
-    GET_OBJECT,
-)
+from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.objects.download import SANDBOX, disposition
+from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.objects.request import (
     folder_from,
     key_from,
     object_handler,
-    requested_bucket,
+    requested_files,
     send_all,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import Rights
 from garage_lite.web.s3.archive.selection import Selection, fits, zipped
+from garage_lite.web.s3.protocol.delivery import attachment
 
 
-async def _selection(ctx: RequestContext, names: object) -> Selection:
+async def _selection(ctx: RequestContext, names: object) -> tuple[Files, Selection]:
     """Return the `names` in the folder `key`, or all of it for None. Raises AdminError if the
     archive would have too many files."""
-    bucket, folder = await requested_bucket(ctx), ctx.request.query.get("key", "")
+    files, folder = await requested_files(ctx), ctx.request.query.get("key", "")
+    bucket = files.bucket
     if names is not None and not (isinstance(names, list) and names):
         raise bad_request("`names` must be a list of files and folders")
     aliases = [name for name, _ in bucket.aliases.items()]
     selection = Selection(
-        bucket.id,
         folder_from(folder),
         [key_from(name) for name in names] if isinstance(names, list) else [b""],
         folder.rstrip("/").rpartition("/")[2] or (aliases or [bucket.id.hex()[:16]])[0],
-        may_read=lambda key, version: Rights(ctx, bucket).may(GET_OBJECT, key, version),
     )
     for name in selection.names:
-        Rights(ctx, bucket).require_list(selection.folder + name)
-    if not await fits(ctx.node.s3, selection):
+        files.require_walk(selection.folder + name)
+    if not await fits(files, selection):
         raise AdminError("InvalidRequest", ctx.t("files.too_many_for_zip"))
-    return selection
+    return files, selection
 
 
-async def _send(ctx: RequestContext, selection: Selection) -> web.StreamResponse:
+async def _send(ctx: RequestContext, files: Files, selection: Selection) -> web.StreamResponse:
     response = ctx.stream()
     response.headers["Content-Security-Policy"] = SANDBOX
     response.headers["Content-Type"] = "application/zip"
-    response.headers["Content-Disposition"] = disposition(f"{selection.title}.zip")
+    response.headers["Content-Disposition"] = attachment(f"{selection.title}.zip")
     report_name = f"{ctx.t('files.missing_name')}.txt"
-    return await send_all(ctx, response, zipped(ctx.node.s3, selection, report_name))
+    return await send_all(ctx, response, zipped(files, selection, report_name))
 
 
 async def get_folder(ctx: RequestContext) -> web.StreamResponse:
     """Send all objects below the folder `key`. Without `key`, send the whole bucket."""
-    return await _send(ctx, await _selection(ctx, None))
+    return await _send(ctx, *await _selection(ctx, None))
 
 
 async def get_selection(ctx: RequestContext) -> web.StreamResponse:
@@ -66,7 +63,7 @@ async def get_selection(ctx: RequestContext) -> web.StreamResponse:
         names = json.loads((await ctx.form()).get("names", ""))
     except (ValueError, RecursionError) as error:
         raise bad_request("`names` must be a list in JSON") from error
-    return await _send(ctx, await _selection(ctx, names))
+    return await _send(ctx, *await _selection(ctx, names))
 
 
 async def check_archive(ctx: RequestContext) -> web.StreamResponse:

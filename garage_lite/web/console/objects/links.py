@@ -15,23 +15,19 @@ from aiohttp import web
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX, SHARE_LINK_SECONDS_MAX
-from garage_lite.core.model.access.actions import (
-    GET_OBJECT,
-    PUT_OBJECT,
-)
-from garage_lite.core.model.access.conditions import Facts
 from garage_lite.core.model.access.settings import Block, blocks
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.rights import Rights
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.link_usage import received
 from garage_lite.core.store.share_links import (
-    LINK_ACTIONS,
     TOKEN_BYTES,
     LinkKind,
     ShareLink,
     ShareLinks,
     TooManyLinks,
     is_suspended,
-    link_permits,
     password_bytes,
     token_text,
     valid_links,
@@ -43,12 +39,10 @@ from garage_lite.web.console.handlers.endpoints import s3_endpoint
 from garage_lite.web.console.objects.request import (
     folder_from,
     object_handler,
-    requested_bucket,
-    requested_object,
+    requested_files,
+    requested_key,
 )
-from garage_lite.web.console.objects.share import stored_facts
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import Rights
 from garage_lite.web.http.redaction import SHARE_PATH
 
 _PASSWORD_LENGTH_MAX: Final = 200
@@ -56,9 +50,9 @@ _LIMIT_BYTES_MAX: Final = 10**15
 
 
 async def create_link(ctx: RequestContext) -> web.StreamResponse:
-    admin, bucket, fields = ctx.node.admin, await requested_bucket(ctx), await ctx.json()
-    link, facts = await _requested_link(ctx, bucket, fields)
-    if blocks(bucket, Block.POLICY):
+    admin, files, fields = ctx.node.admin, await requested_files(ctx), await ctx.json()
+    link, version = await _requested_link(ctx, files, fields)
+    if blocks(files.bucket, Block.POLICY):
         raise AdminError("InvalidRequest", ctx.t("links.blocked"))
     may_extend = admin.features.may_store(Feature.EXTENDED_LINKS)
     if link.is_extended and not may_extend:
@@ -68,7 +62,7 @@ async def create_link(ctx: RequestContext) -> web.StreamResponse:
             raise AdminError("InvalidRequest", ctx.t("links.needs_update"))
         ctx.is_audited = False
         return as_json(None)
-    if not link_permits(admin.catalog, link, bucket, LINK_ACTIONS[link.kind][0], link.key, facts):
+    if not _is_usable(files, link, version):
         denied = "links.upload_denied" if link.kind == LinkKind.UPLOAD else "links.denied"
         raise AdminError("InvalidRequest", ctx.t(denied))
     shown = _link_json(ctx, link)
@@ -79,10 +73,19 @@ async def create_link(ctx: RequestContext) -> web.StreamResponse:
     return as_json(shown)
 
 
+def _is_usable(files: Files, link: ShareLink, version: ObjectVersion | None) -> bool:
+    """Return whether some visitor could use the link. `version` is that of a link to a file."""
+    store, key = files.store, link.key.encode()
+    rights = Rights(store.catalog, store.clock, Principal.of_link(link, None), files.bucket)
+    if link.kind == LinkKind.UPLOAD:
+        return rights.permits(rights.facts("PutObject", key))
+    return rights.may_list(key) if version is None else rights.may_read(key, version)
+
+
 async def _requested_link(
-    ctx: RequestContext, bucket: Bucket, fields: dict[str, Any]
-) -> tuple[ShareLink, Facts]:
-    """Return the link that a request describes, and the facts that are known before its use."""
+    ctx: RequestContext, files: Files, fields: dict[str, Any]
+) -> tuple[ShareLink, ObjectVersion | None]:
+    """Return the link that a request describes, and for a link to a file its version."""
     seconds, kind = fields.get("seconds"), fields.get("kind", LinkKind.FILE.value)
     if type(seconds) is not int or not 0 < seconds <= SHARE_LINK_SECONDS_MAX:
         raise bad_request(f"`seconds` must be from 1 to {SHARE_LINK_SECONDS_MAX}")
@@ -92,23 +95,23 @@ async def _requested_link(
     least, most = (1, _LIMIT_BYTES_MAX) if kind == LinkKind.UPLOAD else (0, 0)
     if type(limit) is not int or not least <= limit <= most:
         raise AdminError("InvalidRequest", ctx.t("links.bad_limit"))
+    version = None
     if kind == LinkKind.FILE:
-        _, key = await requested_object(ctx, GET_OBJECT)
-        version = await ctx.node.s3.objects.head(bucket.id, key)
+        key, version = await files.stat(requested_key(ctx))
         if version.meta.needs_customer_key:
             raise AdminError("InvalidRequest", ctx.t("links.customer_key"))
-        etag, facts = version.etag_text, stored_facts(version)
     else:
-        key, etag, facts = folder_from(ctx.request.query.get("key", "")), "", lambda name: None
+        key = folder_from(ctx.request.query.get("key", ""))
         if kind == LinkKind.FOLDER:
-            Rights(ctx, bucket).require_list(key)
+            files.require_walk(key)
         else:
-            await Rights(ctx, bucket).require(PUT_OBJECT, key)
+            await files.require_write(key)
+    bucket, etag = files.bucket, "" if version is None else version.etag_text
     hashed = await _password_hash(ctx, fields.get("password"))
     token = token_text(ctx.console.entropy.token(TOKEN_BYTES))
     expires_ms = ctx.node.admin.clock.now_ms() + 1000 * seconds
     link = ShareLink(token, bucket.id.hex(), key.decode(), etag, expires_ms, kind, hashed, limit)
-    return link._replace(account=ctx.account_id), facts
+    return link._replace(account=ctx.account_id), version
 
 
 async def _password_hash(ctx: RequestContext, typed: object) -> str:

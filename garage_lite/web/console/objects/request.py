@@ -11,12 +11,13 @@ from aiohttp import web
 
 from garage_lite.core.errors import CallerError, KeyTooLong, NoSuchBucket, Unavailable
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.store.files.rights import not_yours
+from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.state.context import Handler, RequestContext, as_json
-from garage_lite.web.console.state.rights import Rights, not_yours
-from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
+from garage_lite.web.console.state.rights import principal_of
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_headers
 
 STALL_SECONDS_MAX: Final = 300
 """A browser that reads nothing for this long is disconnected."""
@@ -36,6 +37,7 @@ def object_handler(handler: Handler) -> Handler:
             response = as_json(
                 AdminError(s3_error.code, s3_error.message).as_json(), s3_error.status
             )
+            response.headers.update(error_headers(s3_error))
         finally:
             counts.received_bytes += ctx.request.content.total_bytes
         counts.record((handler.__name__,), response.status, clock.monotonic_us() - begun_us)
@@ -44,13 +46,16 @@ def object_handler(handler: Handler) -> Handler:
     return handle
 
 
-async def requested_bucket(ctx: RequestContext) -> Bucket:
-    """Return the bucket whose id is in the path. Raises AdminError, NoSuchBucket or Unavailable."""
-    return await bucket_with_id(ctx, ctx.path_params["bucket"])
+async def requested_files(ctx: RequestContext) -> Files:
+    """Return the user's files in the bucket whose id is in the path."""
+    return await files_in(ctx, ctx.path_params["bucket"])
 
 
-async def bucket_with_id(ctx: RequestContext, text: str) -> Bucket:
-    """Return the bucket with this id in hex. Raises AdminError, NoSuchBucket or Unavailable."""
+async def files_in(ctx: RequestContext, text: str) -> Files:
+    """Return the user's files in the bucket with this id in hex.
+
+    Raises AdminError, AccessDenied, NoSuchBucket or Unavailable.
+    """
     catalog, wanted = ctx.node.s3.catalog, bucket_id(text)
     if not ctx.node.s3.has_layout():
         raise Unavailable("This node has no role yet, so it can't store objects.")
@@ -60,18 +65,10 @@ async def bucket_with_id(ctx: RequestContext, text: str) -> Bucket:
     except NoSuchBucket:
         await catalog.fetch_latest()
         bucket = catalog.bucket_by_id(wanted)
-    if not Rights(ctx, bucket).sees_bucket:
+    files = Files(ctx.node.s3, principal_of(ctx), bucket)
+    if not files.rights.sees_bucket:
         raise not_yours()
-    return bucket
-
-
-async def requested_object(
-    ctx: RequestContext, action: str, version_id: str | None = None
-) -> tuple[Bucket, bytes]:
-    """Return the bucket and the key. Raises AccessDenied unless the user may do `action` there."""
-    bucket, key = await requested_bucket(ctx), requested_key(ctx)
-    await Rights(ctx, bucket).require(action, key, version_id)
-    return bucket, key
+    return files
 
 
 def requested_key(ctx: RequestContext) -> bytes:

@@ -8,26 +8,19 @@ from urllib.parse import quote_from_bytes
 from aiohttp import web
 
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX
-from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.access.conditions import EXISTING_TAG, Facts
-from garage_lite.core.model.access.settings import names_key, permits
+from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.tags import from_attributes
+from garage_lite.core.store.files.principal import Kind, Principal
+from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.endpoints import s3_endpoint
-from garage_lite.web.console.objects.request import object_handler, requested_bucket, requested_key
+from garage_lite.web.console.objects.request import object_handler, requested_files, requested_key
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.s3.auth.signer import Signer
 from garage_lite.web.s3.handlers.buckets import names_of
-
-
-def stored_facts(version: ObjectVersion) -> Facts:
-    """Return an object's tags. A policy's other conditions are checked when a link is used."""
-    tags = {EXISTING_TAG + tag.key: [tag.value] for tag in from_attributes(version.attributes)}
-    return lambda name: tags.get(name, ()) if name.startswith(EXISTING_TAG) else None
 
 
 def signing_key(
@@ -38,13 +31,14 @@ def signing_key(
     Keys that never expire are preferred, so that links stay valid. Among those, the key with the
     fewest permissions wins.
     """
-    now_ms, found, facts = ctx.node.admin.clock.now_ms(), [], stored_facts(version)
-    for key in ctx.node.s3.catalog.access_keys():
+    catalog, clock, found = ctx.node.s3.catalog, ctx.node.s3.clock, []
+    for key in catalog.access_keys():
         rights = bucket.permissions_of(key.id)
-        if key.expired(now_ms) or not (rights or names_key(bucket, key.id)):
+        if key.account or key.expired(clock.now_ms()) or not (rights or names_key(bucket, key.id)):
             continue
-        granted = Permission.READ in rights
-        if not permits(bucket, GET_OBJECT, key.id, name.decode(), facts, granted=granted):
+        if not Rights(catalog, clock, Principal(Kind.KEY, None, key.id), bucket).may_read(
+            name, version
+        ):
             continue
         found.append((key.expiration_ms.value is not None, int(rights), key.id, key))
     return min(found)[3] if found else None
@@ -55,11 +49,11 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
 
     The response is null if no access key can read the object.
     """
-    bucket, key, fields = await requested_bucket(ctx), requested_key(ctx), await ctx.json()
+    files, key, fields = await requested_files(ctx), requested_key(ctx), await ctx.json()
     seconds = fields.get("seconds")
     if type(seconds) is not int or not 0 < seconds <= PRESIGN_SECONDS_MAX:
         raise bad_request(f"`seconds` must be at most {PRESIGN_SECONDS_MAX}")
-    version = await ctx.node.s3.objects.head(bucket.id, key)
+    bucket, (_, version) = files.bucket, await files.stat(key)
     access_key = signing_key(ctx, bucket, key, version)
     if access_key is None:
         ctx.is_audited = False

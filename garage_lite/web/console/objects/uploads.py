@@ -16,26 +16,18 @@ from aiohttp import web
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
-from garage_lite.core.model.access.actions import (
-    PUT_OBJECT,
-)
 from garage_lite.core.model.file_dates import with_file_date
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import (
-    CreateUploadRequest,
-    PartRequest,
     upload_id_from,
 )
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     key_from,
     object_handler,
-    requested_bucket,
-    requested_object,
+    requested_files,
+    requested_key,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import Rights, not_yours
 from garage_lite.web.media_types import media_type
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
@@ -69,22 +61,18 @@ def _body(ctx: RequestContext) -> RequestBody:
 
 async def present(ctx: RequestContext) -> web.StreamResponse:
     """Return which of the JSON `keys` exist."""
-    bucket, names = await requested_bucket(ctx), (await ctx.json()).get("keys")
+    files, names = await requested_files(ctx), (await ctx.json()).get("keys")
     if not isinstance(names, list) or len(names) > PRESENT_KEYS_MAX:
         raise bad_request(f"`keys` must be a list of at most {PRESENT_KEYS_MAX}")
-    keys, rights = [key_from(name) for name in names], Rights(ctx, bucket)
-    if not all(rights.may_list(key) or rights.may(PUT_OBJECT, key) for key in keys):
-        raise not_yours()
-    found = await ctx.node.s3.objects.heads(bucket.id, keys)
-    return as_json([name for name, version in zip(names, found, strict=True) if version])
+    found = await files.existing([key_from(name) for name in names])
+    return as_json([name for name, exists in zip(names, found, strict=True) if exists])
 
 
 async def put(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as an object."""
-    bucket, key = await requested_object(ctx, PUT_OBJECT)
+    files, key = await requested_files(ctx), requested_key(ctx)
     with closing(_body(ctx)) as body:
-        request = PutRequest(bucket, key, body, _headers(ctx, key))
-        version = await ctx.node.s3.objects.put(request)
+        version = await files.write(key, body, _headers(ctx, key))
     return as_json({"size": version.size, "etag": version.etag_text})
 
 
@@ -93,39 +81,31 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
 
     The response has the upload id and the size of every part but the last.
     """
-    bucket, key = await requested_object(ctx, PUT_OBJECT)
+    files, key = await requested_files(ctx), requested_key(ctx)
     size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
         raise bad_request("`size` must be the file size in bytes")
-    request = CreateUploadRequest(bucket, key, INITIATOR, _headers(ctx, key))
-    upload_id, _ = await ctx.node.s3.uploads.create(request)
+    upload_id = await files.begin_upload(key, INITIATOR, _headers(ctx, key))
     return as_json({"id": upload_id.hex(), "partBytes": part_bytes(size)})
 
 
 async def put_part(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as a part. A part that is sent again replaces the earlier one."""
-    bucket, key = await requested_object(ctx, PUT_OBJECT)
+    files, key = await requested_files(ctx), requested_key(ctx)
     number = ctx.path_params["number"]
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
         raise InvalidArgument(f"The part number must be between 1 and {PART_NUMBER_MAX}.")
     upload_id = upload_id_from(ctx.path_params["upload"])
     with closing(_body(ctx)) as body:
-        request = PartRequest(bucket, key, upload_id, int(number), body)
-        part = await ctx.node.s3.uploads.put_part(request)
+        part = await files.write_part(key, upload_id, int(number), body)
     return as_json({"etag": part.etag_text, "size": part.size})
 
 
 async def list_parts(ctx: RequestContext) -> web.StreamResponse:
     """Return the parts received so far, as {number: [etag, size]}."""
-    bucket, key = await requested_object(ctx, PUT_OBJECT)
+    files, key = await requested_files(ctx), requested_key(ctx)
     upload_id = upload_id_from(ctx.path_params["upload"])
-    found: dict[int, tuple[str, int]] = {}
-    marker: int | None = 0
-    while marker is not None:
-        page = await ctx.node.s3.uploads.list_parts(bucket.id, key, upload_id, marker)
-        found |= {number: (part.etag_text, part.size) for number, part in page.parts}
-        marker = page.next_marker
-    return as_json(found)
+    return as_json(await files.parts(key, upload_id))
 
 
 async def complete(ctx: RequestContext) -> web.StreamResponse:
@@ -134,13 +114,11 @@ async def complete(ctx: RequestContext) -> web.StreamResponse:
     The JSON `size` must equal the total size of the parts. Repeating the request returns the same
     response.
     """
-    bucket, key = await requested_object(ctx, PUT_OBJECT)
+    files, key = await requested_files(ctx), requested_key(ctx)
     upload_id = upload_id_from(ctx.path_params["upload"])
     with closing(_body(ctx)) as body:
         etags, size = _parse_completion(await body.read_all(XML_BYTES_MAX))
-    claims = [CompletedPart(number, etag) for number, etag in enumerate(etags, 1)]
-    request = CompleteRequest(bucket, key, upload_id, claims, size=size)
-    result = await ctx.node.s3.uploads.complete(request)
+    result = await files.complete_upload(key, upload_id, etags, size)
     return as_json({"size": size, "etag": result.etag})
 
 
@@ -159,8 +137,8 @@ def _parse_completion(content: bytes) -> tuple[list[str], int]:
 
 
 async def abort(ctx: RequestContext) -> web.StreamResponse:
-    bucket, key = await requested_object(ctx, "s3:AbortMultipartUpload")
-    await ctx.node.s3.uploads.abort(bucket.id, key, upload_id_from(ctx.path_params["upload"]))
+    files, key = await requested_files(ctx), requested_key(ctx)
+    await files.abort_upload(key, upload_id_from(ctx.path_params["upload"]))
     return as_json(None)
 
 

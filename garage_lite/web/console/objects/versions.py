@@ -3,52 +3,38 @@ versions."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion
-from garage_lite.core.model.access.actions import (
-    DELETE_OBJECT,
-    GET_OBJECT,
-    LIST_VERSIONS,
-    PUT_OBJECT,
-)
-from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import NULL_VERSION_ID
+from garage_lite.core.errors import CallerError
+from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.store.versions.recovery import copy_to_current, undelete
-from garage_lite.core.store.versions.scan import DeletedPosition, find_deleted, page_after
+from garage_lite.core.store.versions.scan import DeletedPosition
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.objects.ordering import Search
 from garage_lite.web.console.objects.request import (
     key_from,
     object_handler,
-    requested_bucket,
+    requested_files,
     requested_key,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import Rights
 from garage_lite.web.s3.protocol.errors import as_s3_error
 
-HISTORY_VERSIONS: Final = 50
 RESTORE_KEYS_MAX: Final = 100
 
 
 async def list_history(ctx: RequestContext) -> web.StreamResponse:
     """List the versions and delete markers of `key`, newest first."""
-    bucket, key = await requested_bucket(ctx), requested_key(ctx)
-    Rights(ctx, bucket).require_list(key, LIST_VERSIONS)
+    files, key = await requested_files(ctx), requested_key(ctx)
     start, _ = parse_cursor(ctx.request.query.get("after"))
-    page = await page_after(ctx.node.s3.listing, bucket.id, start, key, HISTORY_VERSIONS)
-    entries = [entry for entry in page.entries if entry.key == key]
-    following = page.next if page.next and page.next.key == key else None
+    page = await files.versions(key, start)
     return as_json(
         {
-            "versions": [_version_json(entry) for entry in entries],
-            "next": following and format_cursor(following),
+            "versions": [_version_json(entry) for entry in page.entries],
+            "next": page.next and format_cursor(page.next),
         }
     )
 
@@ -56,13 +42,12 @@ async def list_history(ctx: RequestContext) -> web.StreamResponse:
 async def list_deleted(ctx: RequestContext) -> web.StreamResponse:
     """List the deleted objects below `prefix` whose paths have the words of `search`. A page can be
     empty although it has a `next`."""
-    bucket, query = await requested_bucket(ctx), ctx.request.query
+    files, query = await requested_files(ctx), ctx.request.query
     prefix = key_from(query["prefix"]) if query.get("prefix") else b""
-    Rights(ctx, bucket).require_list(prefix, LIST_VERSIONS)
     marker, pending = parse_cursor(query.get("after"), "[0-9]{0,18}")
     start = DeletedPosition(marker, int(pending) if pending else None)
     matches = search.is_in if (search := Search(query.get("search", ""))) else None
-    found, at = await find_deleted(ctx.node.s3.listing, bucket.id, prefix, start, matches)
+    found, at = await files.deleted(prefix, start, matches)
     return as_json(
         {
             "objects": [_version_json(one.version) | {"deleted": one.deleted_ms} for one in found],
@@ -82,9 +67,9 @@ def _version_json(entry: VersionEntry) -> dict[str, Any]:
     }
 
 
-async def _requested_version(ctx: RequestContext) -> tuple[Bucket, bytes, str, dict[str, Any]]:
-    bucket, fields = await requested_bucket(ctx), await ctx.json()
-    return bucket, key_from(fields.get("key")), _version_from(fields.get("version")), fields
+async def _requested_version(ctx: RequestContext) -> tuple[Files, bytes, str, dict[str, Any]]:
+    files, fields = await requested_files(ctx), await ctx.json()
+    return files, key_from(fields.get("key")), _version_from(fields.get("version")), fields
 
 
 def _version_from(text: object) -> str:
@@ -93,19 +78,10 @@ def _version_from(text: object) -> str:
     return text
 
 
-async def _require_restore(ctx: RequestContext, bucket: Bucket, key: bytes, version: str) -> None:
-    rights = Rights(ctx, bucket)
-    await rights.require(GET_OBJECT, key, version)
-    await rights.require(PUT_OBJECT, key)
-
-
 async def restore(ctx: RequestContext) -> web.StreamResponse:
     """Add a copy of `version` as the current version of `key`."""
-    bucket, key, version_id, _ = await _requested_version(ctx)
-    await _require_restore(ctx, bucket, key, version_id)
-    s3 = ctx.node.s3
-    source = await s3.objects.head(bucket.id, key, version_id)
-    await copy_to_current(s3.objects, s3.copies, bucket, key, source)
+    files, key, version_id, _ = await _requested_version(ctx)
+    await files.restore(key, version_id)
     return as_json({})
 
 
@@ -113,16 +89,14 @@ async def restore_deleted(ctx: RequestContext) -> web.StreamResponse:
     """Bring the deleted `key` back, whose last `version` the user saw. If the key has been written
     again, it is left alone and `restored` is false. The lists `keys` and `versions` name several
     files."""
-    bucket, fields = await requested_bucket(ctx), await ctx.json()
+    files, fields = await requested_files(ctx), await ctx.json()
     if "keys" in fields:
-        return await _restore_several(ctx, bucket, fields)
+        return await _restore_several(files, fields)
     key, version_id = key_from(fields.get("key")), _version_from(fields.get("version"))
-    return as_json({"restored": await _bring_back(ctx, bucket, key, version_id)})
+    return as_json({"restored": await files.restore_deleted(key, version_id)})
 
 
-async def _restore_several(
-    ctx: RequestContext, bucket: Bucket, fields: dict[str, Any]
-) -> web.StreamResponse:
+async def _restore_several(files: Files, fields: dict[str, Any]) -> web.StreamResponse:
     """Respond with the keys that were `restored`, whose newer file was `kept`, or that `failed`."""
     names, versions = fields["keys"], fields.get("versions")
     if not isinstance(names, list) or len(names) > RESTORE_KEYS_MAX:
@@ -134,7 +108,7 @@ async def _restore_several(
     result: dict[str, list[Any]] = {"restored": [], "kept": [], "failed": []}
     for name, key, version_id in zip(names, keys, versions, strict=True):
         try:
-            is_back = await _bring_back(ctx, bucket, key, version_id)
+            is_back = await files.restore_deleted(key, version_id)
         except CallerError as error:
             result["failed"].append({"key": name, "message": as_s3_error(error).message})
         else:
@@ -142,30 +116,10 @@ async def _restore_several(
     return as_json(result)
 
 
-async def _bring_back(ctx: RequestContext, bucket: Bucket, key: bytes, version_id: str) -> bool:
-    await _require_restore(ctx, bucket, key, version_id)
-    s3 = ctx.node.s3
-    source = await s3.objects.head(bucket.id, key, version_id)
-    if not await undelete(s3.listing, s3.objects, bucket, key):
-        with suppress(NoSuchKey):
-            current = await s3.objects.head(bucket.id, key)
-            return current.timestamp == source.timestamp
-        # There are too many delete markers to remove in one request.
-        await copy_to_current(s3.objects, s3.copies, bucket, key, source)
-    return True
-
-
 async def remove(ctx: RequestContext) -> web.StreamResponse:
     """Delete `version` of `key` permanently. A lock is never bypassed."""
-    bucket, key, version_id, fields = await _requested_version(ctx)
-    await Rights(ctx, bucket).require(DELETE_OBJECT, key, version_id)
-    objects = ctx.node.s3.objects
-    if version_id == NULL_VERSION_ID:
-        # Every write without versioning gets this id, so it may no longer name what the user saw.
-        with suppress(NoSuchKey):
-            if (await objects.head(bucket.id, key, version_id)).mtime_ms != fields.get("modified"):
-                raise NoSuchVersion
-    await objects.delete(bucket, key, version_id)
+    files, key, version_id, fields = await _requested_version(ctx)
+    await files.remove_version(key, version_id, fields.get("modified"))
     return as_json({})
 
 

@@ -1,7 +1,7 @@
 """The state and the rendering functions that the console's handlers share.
 
 context           the console, the request context and routes
-rights            what the logged-in user may do in a bucket
+rights            the logged-in user as a principal of the file service
 page              server-rendered HTML pages and form elements
 static_files      static files, cached in memory
 traffic_history   traffic samples for the overview charts

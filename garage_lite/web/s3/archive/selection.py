@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
-from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument
-from garage_lite.core.ids import BucketId
+from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, NoSuchKey
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.file_dates import file_date_ms
-from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.store.listing.pages import ListMarker
+from garage_lite.core.store.files.service import Files
 from garage_lite.web.s3.archive.zip_names import ZipNames
 from garage_lite.web.s3.archive.zip_stream import ENTRY_BYTES, ZipStream
-from garage_lite.web.s3.protocol.context import S3Context
 
 DIRECTORY_BYTES_MAX: Final = 4 * MIB
 """Maximum estimated size of an archive's compressed central directory, which stays in memory until
@@ -25,20 +22,15 @@ MISSING_LINES_MAX: Final = 1000
 
 
 class Selection(NamedTuple):
-    bucket: BucketId
     folder: bytes
     names: Sequence[bytes]
     """Files and folders, relative to `folder`. The empty name is the folder itself."""
     title: str
     """The name of the archive and of its top folder."""
-    includes: Callable[[bytes, ObjectVersion | None], bool] = lambda key, version: True
-    """Whether the archive may contain or mention a key. The version is None if it is gone."""
     directory_bytes_max: int = DIRECTORY_BYTES_MAX
-    may_read: Callable[[bytes, ObjectVersion], bool] = lambda key, version: True
-    """If not, the file is reported as missing."""
 
 
-async def _keys(s3: S3Context, selection: Selection) -> AsyncIterator[bytes]:
+async def _keys(files: Files, selection: Selection) -> AsyncIterator[bytes]:
     """Yield each selected key once, in key order."""
     listed = None
     for name in sorted(set(selection.names)):
@@ -49,20 +41,14 @@ async def _keys(s3: S3Context, selection: Selection) -> AsyncIterator[bytes]:
             yield key
             continue
         listed = key
-        mark: ListMarker | None = ListMarker(b"", False)
-        while mark is not None:
-            page = await s3.listing.objects(
-                selection.bucket, prefix=key, after=mark.key, inclusive=mark.inclusive
-            )
-            for entry in page.entries:
-                yield entry.key
-            mark = page.next
+        async for below in files.walk(key):
+            yield below
 
 
-async def fits(s3: S3Context, selection: Selection) -> bool:
+async def fits(files: Files, selection: Selection) -> bool:
     """Return whether the archive's central directory is within the selection's limit."""
     names, size = zlib.compressobj(1), 0
-    async for key in _keys(s3, selection):
+    async for key in _keys(files, selection):
         size += len(names.compress(key)) + ENTRY_BYTES
         if size > selection.directory_bytes_max:
             return False
@@ -70,7 +56,7 @@ async def fits(s3: S3Context, selection: Selection) -> bool:
 
 
 async def zipped(
-    s3: S3Context, selection: Selection, report_name: str
+    files: Files, selection: Selection, report_name: str
 ) -> AsyncGenerator[bytes, None]:
     """Yield the zip archive.
 
@@ -80,18 +66,13 @@ async def zipped(
     archive, names = ZipStream(), ZipNames(selection.title)
     lines: list[str] = []
     missing = 0
-    async for key in _keys(s3, selection):
+    async for key in _keys(files, selection):
         path = key[len(selection.folder) :].decode("utf-8", "replace")
-        version = None
         try:
-            version = await s3.objects.head(selection.bucket, key)
-            if not selection.includes(key, version):
-                continue
-            if not selection.may_read(key, version):
-                raise AccessDenied
-            content = await s3.objects.read(selection.bucket, version, 0, version.size)
+            file = await files.stat(key)
+            version, content = file.version, await files.read(file)
         except CallerError as error:
-            if not selection.includes(key, version):
+            if files.rights.hides_unreadable and isinstance(error, AccessDenied | NoSuchKey):
                 continue
             missing += 1
             if missing <= MISSING_LINES_MAX:
@@ -108,7 +89,7 @@ async def zipped(
     if missing:
         rest = f"(+{missing - len(lines)})\n" if missing > len(lines) else ""
         report = ("".join(lines) + rest).encode()
-        yield archive.begin(report_name, len(report), s3.clock.now_ms())
+        yield archive.begin(report_name, len(report), files.store.clock.now_ms())
         yield archive.add(report)
         yield archive.end()
     for chunk in archive.finish():

@@ -8,7 +8,7 @@ signer          signs outgoing requests and presigned URLs
 post_signature  signatures of POST forms
 post_policy     policies of POST forms
 lock_headers    the Object Lock headers of requests
-actions         the table of the actions that each operation implies
-facts           the values that this table and a bucket policy's conditions test
-permissions     what a requester may do
+actions         the rules of every S3 operation
+facts           the values of a request that rules and a policy's conditions test
+permissions     authorizes a request, and explains a refusal
 """

@@ -1,141 +1,17 @@
-"""The table of the actions that each S3 operation implies, on its target and on a copy's source.
-
-It follows "Required permissions for Amazon S3 API operations" in the Amazon S3 User Guide, and that
-guide's pages on conditional writes and deletes. permissions.py evaluates it.
-
-CreateBucket has no further rules. AWS also asks for the actions behind its ACL, lock and ownership
-headers, but here they apply only to a new bucket, which has no policy and belongs to its creator.
-"""
+"""The rules of every S3 operation: the table of implied actions, and one action for each other."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
-from garage_lite.core.model.access.actions import GET_OBJECT, ON_BUCKETS, VERSIONED
-from garage_lite.core.model.access.settings import has_object_acls
-from garage_lite.core.model.object_lock.configuration import is_lock_enabled
-from garage_lite.core.model.policy import PUBLIC_READ
-from garage_lite.core.store.objects.requests import ANY
-from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.core.model.access.actions import ON_BUCKETS
+from garage_lite.core.model.access.implied import TARGET_RULES, Rule
 from garage_lite.web.s3.documents.table import DOCUMENTS
 from garage_lite.web.s3.protocol.headers import LOCK_HEADERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS, bucket_operations
 
-GET_TAGS: Final = "s3:GetObjectTagging"
-GET_RETENTION: Final = "s3:GetObjectRetention"
-GET_LEGAL_HOLD: Final = "s3:GetObjectLegalHold"
-BYPASS: Final = "s3:BypassGovernanceRetention"
-_MODE, _UNTIL, _LEGAL_HOLD = LOCK_HEADERS
-
-
-class Need(Enum):
-    ALLOWED = auto()
-    """The request is refused unless the action is allowed."""
-    NOT_DENIED = auto()
-    """The request is refused only by a Deny statement that names the action. This is for actions
-    that give the requester nothing beyond the operation's other actions."""
-    OPTIONAL = auto()
-    """The request proceeds without the part that needs the action."""
-
-
-class Rule(NamedTuple):
-    action: str
-    """If the target is named by its version id, the action for versions applies instead."""
-    need: Need = Need.ALLOWED
-    when: Callable[[RequestFacts], bool] | None = None
-    """Returns whether the request implies the action. None means always."""
-    reason: str = ""
-    """What implies the action, for the error message."""
-
-
-def _sets_tags(facts: RequestFacts) -> bool:
-    return bool(facts.request_tags()) and not facts.keeps_tags
-
-
-def _keeps_tags(facts: RequestFacts) -> bool:
-    return bool(facts.request_tags()) and facts.keeps_tags
-
-
-def _removes_tags(facts: RequestFacts) -> bool:
-    return facts.request_tags() == ()
-
-
-def _drops_tags(facts: RequestFacts) -> bool:
-    return facts.drops_tags
-
-
-def _copies_tags(facts: RequestFacts) -> bool:
-    return facts.copies_tags and bool(facts.stored_tags())
-
-
-def _sends_acl(facts: RequestFacts) -> bool:
-    return any(name.startswith(("x-amz-acl", "x-amz-grant-")) for name in facts.headers)
-
-
-def _publishes(facts: RequestFacts) -> bool:
-    return facts.headers.get("x-amz-acl") == PUBLIC_READ and has_object_acls(facts.bucket)
-
-
-def _sets_retention(facts: RequestFacts) -> bool:
-    return (_MODE in facts.headers or _UNTIL in facts.headers) and is_lock_enabled(facts.bucket)
-
-
-def _sets_legal_hold(facts: RequestFacts) -> bool:
-    return _LEGAL_HOLD in facts.headers and is_lock_enabled(facts.bucket)
-
-
-def _compares_etag(facts: RequestFacts) -> bool:
-    return any(text and text.strip() != ANY for text in facts.etag_conditions())
-
-
-_READ: Final = (
-    Rule(GET_OBJECT),
-    *(Rule(action, Need.OPTIONAL) for action in (GET_TAGS, GET_RETENTION, GET_LEGAL_HOLD)),
-)
-_PUT: Final = Rule("s3:PutObject")
-_NEW_OBJECT: Final = (
-    _PUT,
-    Rule("s3:PutObjectTagging", Need.ALLOWED, _sets_tags, "the new object would have tags"),
-    Rule("s3:PutObjectTagging", Need.NOT_DENIED, _keeps_tags, "the new object would have tags"),
-    Rule("s3:PutObjectAcl", Need.ALLOWED, _publishes, "the new object would be public"),
-    Rule("s3:PutObjectAcl", Need.NOT_DENIED, _sends_acl, "it has an ACL header"),
-    Rule("s3:PutObjectRetention", Need.ALLOWED, _sets_retention, "it sets a retention"),
-    Rule("s3:PutObjectLegalHold", Need.ALLOWED, _sets_legal_hold, "it sets a legal hold"),
-)
-_CONDITIONAL: Final = Rule(GET_OBJECT, Need.ALLOWED, _compares_etag, "it compares an ETag")
-_BYPASS: Final = Rule(BYPASS, Need.OPTIONAL)
-
-_ON_OBJECTS: Final[dict[str, tuple[Rule, ...]]] = {
-    "GetObject": _READ,
-    "HeadObject": _READ,
-    "GetObjectAttributes": (Rule(GET_OBJECT), Rule("s3:GetObjectAttributes", Need.NOT_DENIED)),
-    **dict.fromkeys(["PutObject", "PostObject"], (*_NEW_OBJECT, _CONDITIONAL)),
-    "CopyObject": (
-        *_NEW_OBJECT,
-        _CONDITIONAL,
-        Rule("s3:PutObjectTagging", Need.NOT_DENIED, _drops_tags, "it removes all tags"),
-        Rule("s3:DeleteObjectTagging", Need.NOT_DENIED, _drops_tags, "it removes all tags"),
-    ),
-    "CreateMultipartUpload": _NEW_OBJECT,
-    "UploadPart": (_PUT,),
-    "UploadPartCopy": (_PUT,),
-    "CompleteMultipartUpload": (_PUT, _CONDITIONAL),
-    **dict.fromkeys(
-        ["DeleteObject", "DeleteObjects"], (Rule("s3:DeleteObject"), _CONDITIONAL, _BYPASS)
-    ),
-    "PutObjectRetention": (Rule("s3:PutObjectRetention"), _BYPASS),
-    "PutObjectTagging": (
-        Rule("s3:PutObjectTagging"),
-        Rule("s3:DeleteObjectTagging", Need.NOT_DENIED, _removes_tags, "it removes all tags"),
-    ),
-}
+_, _, _LEGAL_HOLD = LOCK_HEADERS
 _RENAMED: Final = {
-    "ListBucket": "HeadBucket ListObjects ListObjectsV2",
-    "ListBucketVersions": "ListObjectVersions",
-    "ListBucketMultipartUploads": "ListMultipartUploads",
-    "ListMultipartUploadParts": "ListParts",
     "GetAccelerateConfiguration": "GetBucketAccelerateConfiguration",
     "GetReplicationConfiguration": "GetBucketReplication",
     **{
@@ -156,21 +32,10 @@ RULES: Final[dict[str, tuple[Rule, ...]]] = (
     {name: (Rule(f"s3:{name}"),) for name in OPERATIONS}
     | {name: (Rule(f"s3:{each}"),) for each, names in _RENAMED.items() for name in names.split()}
     | _ON_SETTINGS
-    | _ON_OBJECTS
+    | TARGET_RULES
 )
 """The rules for the target of each operation. The first is the operation's own action."""
-SOURCE_RULES: Final[dict[str, tuple[Rule, ...]]] = {
-    "CopyObject": (
-        Rule(GET_OBJECT),
-        Rule(GET_TAGS, Need.ALLOWED, _copies_tags, "it copies the tags of its source"),
-    ),
-    "UploadPartCopy": (Rule(GET_OBJECT),),
-}
 BEYOND_WRITE: Final = frozenset(["if-match", "if-none-match", "x-amz-acl", _LEGAL_HOLD])
 """The headers that imply an action which the write permission does not include."""
 ACTIONS: Final = {name: rules[0].action for name, rules in RULES.items()}
 """The own action of each operation."""
-
-
-def versioned(action: str, version_id: str | None) -> str:
-    return VERSIONED.get(action, action) if version_id else action

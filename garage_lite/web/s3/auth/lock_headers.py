@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.model.access.implied import BYPASS
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.object_lock.configuration import LockMode, is_lock_enabled
 from garage_lite.core.model.object_lock.retention import NO_LOCK, Retention, VersionLock, parse_date
 from garage_lite.core.model.vault import check_max_retention, max_retention_days
 from garage_lite.core.store.objects.lock.changes import require_future, require_lock
-from garage_lite.web.s3.auth.actions import BYPASS
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import allowed_options, permissions_of
 from garage_lite.web.s3.protocol.context import S3Context

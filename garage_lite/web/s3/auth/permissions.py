@@ -1,8 +1,6 @@
-"""Decides what a requester may do, from its key's permissions, policies and ACLs.
+"""Authorizes S3 requests with core/model/access/authority.py, and explains refusals.
 
-A request must pass every rule that actions.py lists for its operation. For each action, a Deny
-statement overrides everything else. Otherwise a permission, an Allow statement or an ACL is enough.
-Decisions that depend on the stored object are completed in handlers/access/objects.py.
+Decisions that depend on the stored object are completed in handlers/object_access.py.
 """
 
 from __future__ import annotations
@@ -17,27 +15,28 @@ from garage_lite.core.model.access.actions import (
     LISTINGS,
     ON_EXISTING_OBJECTS,
 )
+from garage_lite.core.model.access.authority import (
+    NEEDED_WITH_ACLS,
+    Authority,
+    is_granted,
+    needed_permission,
+)
 from garage_lite.core.model.access.conditions import PREFIX
+from garage_lite.core.model.access.implied import SOURCE_RULES, Need, Rule, versioned
 from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.access.settings import (
     binding_policy,
-    has_object_acls,
-    has_public_objects,
-    is_listed_by_acl,
-    is_public_object,
-    is_restricted,
     names_key,
 )
 from garage_lite.core.model.access.statements import Policy
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.web.s3.auth.actions import ACTIONS, RULES, SOURCE_RULES, Need, Rule, versioned
+from garage_lite.web.s3.auth.actions import ACTIONS, RULES
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.protocol.errors import as_s3_error
-from garage_lite.web.s3.protocol.operations import OPERATIONS, RequiredPermission
+from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
-from garage_lite.web.s3.protocol.signature import ANONYMOUS
 
 BITS: Final = {
     RequiredPermission.READ: int(Permission.READ),
@@ -48,27 +47,10 @@ BITS: Final = {
 check."""
 NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 
-_READ, _WRITE, _OWNER = BITS.values()
-_NEEDED: Final = {
-    name: BITS[operation.permission]
-    for operation in OPERATIONS.values()
-    if operation.permission in BITS
-    for name in (ACTIONS[operation.name], versioned(ACTIONS[operation.name], "any"))
-}
-"""The permission that grants each action. Other actions need the owner permission."""
-_NEEDED_WITH_ACLS: Final = {
-    **dict.fromkeys(["s3:GetObjectAcl", "s3:GetObjectVersionAcl"], _READ),
-    **dict.fromkeys(["s3:PutObjectAcl", "s3:PutObjectVersionAcl"], _READ | _WRITE),
-}
-"""Permissions that also grant an action if ACLs are on. An application's key is rarely an owner."""
-_GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *_NEEDED_WITH_ACLS])
+_GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *NEEDED_WITH_ACLS])
 _REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
 _NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
 _KEYS_IN_BODY: Final = frozenset(["DeleteObjects", "PostObject"])
-_MANDATORY: Final = {
-    name: [rule for rule in rules if rule.need is not Need.OPTIONAL]
-    for name, rules in RULES.items()
-}
 
 
 def policy_for(request: S3Request, bucket: Bucket) -> Policy | None:
@@ -90,12 +72,9 @@ def permissions_of(request: S3Request, bucket: Bucket) -> Permission:
     return request.identity.permissions(bucket)
 
 
-def _permits(facts: RequestFacts, action: str, key: str | None, *, granted: bool) -> bool:
+def _authority(facts: RequestFacts) -> Authority:
     request, bucket = facts.request, facts.bucket
-    if (policy := policy_for(request, bucket)) is None:
-        return granted
-    restricted = is_restricted(bucket, policy)
-    return policy.permits(action, request.verified.key.id, key, facts.get, granted, restricted)
+    return Authority(bucket, request.verified.key.id, policy_for(request, bucket))
 
 
 def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
@@ -120,48 +99,18 @@ def check_owner(request: S3Request, bucket: Bucket, header: str) -> None:
         raise AccessDenied("Access Denied. The bucket owner is not the expected one.")
 
 
-def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:
-    """Return whether a key's permissions or the bucket's ACL allow an action, policy aside."""
-    bits = bucket.keys.get(key_id) or 0
-    if bits & _NEEDED.get(action, _OWNER):
-        return True
-    if action in _NEEDED_WITH_ACLS:
-        return has_object_acls(bucket) and not _NEEDED_WITH_ACLS[action] & ~bits
-    return action == LIST_BUCKET and is_listed_by_acl(bucket, signed=key_id != ANONYMOUS.key.id)
-
-
-def _is_allowed(facts: RequestFacts, action: str) -> bool:
-    bucket, key_id = facts.bucket, facts.request.verified.key.id
-    granted = is_granted(bucket, key_id, action)
-    if not granted and action == GET_OBJECT and has_public_objects(bucket):
-        if facts.is_loaded:
-            granted = facts.version is not None and is_public_object(bucket, facts.version)
-        else:
-            granted = facts.needs_version = True
-    return _permits(facts, action, facts.key.decode() or None, granted=granted)
-
-
 def refusal(facts: RequestFacts) -> AccessDenied | None:
     """Return the error for the first rule that the request fails on the target of `facts`, if any.
 
     None is not final while `facts.needs_version` is set. Raises the errors of invalid tags.
     """
-    request, bucket = facts.request, facts.bucket
-    key_id, policy = request.verified.key.id, policy_for(request, bucket)
-    for rule in (SOURCE_RULES if facts.is_source else _MANDATORY)[request.operation.name]:
-        action = versioned(rule.action, facts.version_id)
-        if rule.need is Need.ALLOWED:
-            if policy is None and is_granted(bucket, key_id, action):
-                continue
-            if (rule.when is None or rule.when(facts)) and not _is_allowed(facts, action):
-                return _explained(denial(request, action, bucket), rule, action)
-        elif (
-            policy is not None
-            and policy.denies_by_name(action, key_id, facts.key.decode(), facts.get)
-            and (rule.when is None or rule.when(facts))
-        ):
-            return _explained(denied_by_policy(request, action), rule, action)
-    return None
+    request, rules = facts.request, SOURCE_RULES if facts.is_source else RULES
+    if (rule := _authority(facts).failed_rule(facts, rules[facts.operation])) is None:
+        return None
+    action = versioned(rule.action, facts.version_id)
+    if rule.need is Need.ALLOWED:
+        return _explained(denial(request, action, facts.bucket), rule, action)
+    return _explained(denied_by_policy(request, action), rule, action)
 
 
 def require(facts: RequestFacts) -> None:
@@ -176,7 +125,7 @@ def allowed_options(facts: RequestFacts) -> list[str]:
         rule.action
         for rule in RULES[facts.request.operation.name]
         if rule.need is Need.OPTIONAL
-        if _is_allowed(facts, versioned(rule.action, facts.version_id))
+        if _authority(facts).allows(facts, versioned(rule.action, facts.version_id))
     ]
 
 
@@ -226,7 +175,7 @@ def _check_missing_prefix(facts: RequestFacts, action: str) -> None:
     """Refuse a listing without a prefix if the same listing with an empty prefix is denied."""
     if "prefix" not in facts.request.query:
         facts.prefix = ""
-        if not _permits(facts, action, None, granted=True):
+        if not _authority(facts).allows(facts, action, granted=True):
             raise denied_by_policy(facts.request, action)
 
 
@@ -241,13 +190,13 @@ def _may_head_by_preset(facts: RequestFacts) -> bool:
     if (identity := facts.request.identity) is not None and is_listed(facts.request, bucket):
         for folder in filter(None, identity.folders(bucket)):
             facts.prefix = folder
-            if _is_allowed(facts, LIST_BUCKET):
+            if _authority(facts).allows(facts, LIST_BUCKET):
                 return True
         facts.prefix = None
     return (
         names_key(bucket, key_id)
         and any(grant.key_id == key_id for grant in grants_of(bucket))
-        and _permits(facts, LIST_BUCKET, None, granted=True)
+        and _authority(facts).allows(facts, LIST_BUCKET, granted=True)
     )
 
 
@@ -274,7 +223,7 @@ def may_list_key(target: RequestFacts) -> bool:
     facts = RequestFacts(request, (bucket, b"", None)).load(None)
     facts.prefix, facts.tags = target.key.decode(), ()
     facts.source = target if target.is_source else target.source
-    return _is_allowed(facts, LIST_BUCKET)
+    return _authority(facts).allows(facts, LIST_BUCKET)
 
 
 def must_hide(request: S3Request, error: Exception) -> bool:
@@ -316,5 +265,5 @@ def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> Acc
         policy.mentions(action, request.key_id) or names_key(bucket, request.key_id)
     ):
         return AccessDenied(f"Access Denied. The bucket policy does not allow this {action}.")
-    needed = _NEEDED.get(action, _OWNER)
+    needed = needed_permission(action)
     return _no_permission(next(name for name, bit in BITS.items() if bit == needed))

@@ -7,22 +7,22 @@ from typing import Final
 from garage_lite.core.errors import KeyIsDeleted
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PART_NUMBER_MAX
+from garage_lite.core.model.access.implied import GET_LEGAL_HOLD, GET_RETENTION, GET_TAGS
 from garage_lite.core.model.block_lists import PartEntry
 from garage_lite.core.model.notifications.rules import DOCUMENT as RULES
 from garage_lite.core.model.notifications.rules import EventName, matching, rules_of
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, VersionKind, storage_class_of
 from garage_lite.core.model.tags import from_attributes
-from garage_lite.core.store.objects.requests import ConditionOutcome
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.actions import GET_LEGAL_HOLD, GET_RETENTION, GET_TAGS
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL
 from garage_lite.web.s3.auth.permissions import allowed_options
 from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.handlers.settings import record_origin
 from garage_lite.web.s3.protocol.context import S3Context
+from garage_lite.web.s3.protocol.delivery import Delivery, delivery_of
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
     NAMES,
@@ -30,8 +30,6 @@ from garage_lite.web.s3.protocol.headers import (
     customer_key,
     http_date,
     object_headers,
-    read_condition,
-    requested_range,
 )
 from garage_lite.web.s3.protocol.request import S3Request, parse_number
 from garage_lite.web.s3.protocol.responses import (
@@ -49,7 +47,6 @@ OVERRIDES: Final = {
     "response-content-language": "content-language",
     "response-expires": "expires",
 }
-_NOT_MODIFIED_KEEPS: Final = frozenset(["etag", "last-modified", "cache-control", "expires"])
 ATTRIBUTES: Final = frozenset(["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"])
 
 
@@ -176,47 +173,23 @@ async def _describe(
 ) -> tuple[HttpResponse, int, int]:
     """Return the response without its body, and the byte range [start, end) of the body."""
     wants_checksum = _wants_checksum(request)
-    not_modified = _conditional_response(request, version)
-    if not_modified is not None:
-        return not_modified, 0, 0
-    if request.query.get("partNumber"):
+    wants_part = bool(request.query.get("partNumber"))
+    delivery = delivery_of(request.header, version, with_range=not wants_part)
+    if delivery.status == 304:
+        return delivery.response(object_headers(version, checksum=False)), 0, 0
+    if wants_part:
         if request.header("range") is not None:
             raise S3Error(
                 "InvalidRequest", "Cannot specify both Range header and partNumber query parameter"
             )
         return await _describe_part(context, request, version, wants_checksum)
-    bounds = requested_range(request.header, version)
-    headers = object_headers(version, checksum=wants_checksum and bounds is None)
+    headers = object_headers(version, checksum=wants_checksum and delivery.status == 200)
     _override(headers, request)
-    start, end = bounds or (0, version.size)
-    if bounds is not None:
-        headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
-    return HttpResponse(200 if bounds is None else 206, headers), start, end
+    return delivery.response(headers), delivery.start, delivery.end
 
 
 def _wants_checksum(request: S3Request) -> bool:
     return (request.header("x-amz-checksum-mode") or "").upper() == "ENABLED"
-
-
-def _conditional_response(request: S3Request, version: ObjectVersion) -> HttpResponse | None:
-    condition = read_condition(request.header)
-    if condition is None:
-        return None
-    outcome, header = condition.outcome(version)
-    if outcome is ConditionOutcome.FAILED:
-        raise S3Error(
-            "PreconditionFailed",
-            "At least one of the pre-conditions you specified did not hold",
-            ("Condition", header),
-        )
-    if outcome is ConditionOutcome.NOT_MODIFIED:
-        headers = [
-            (name, value)
-            for name, value in object_headers(version, checksum=False)
-            if name.lower() in _NOT_MODIFIED_KEEPS
-        ]
-        return HttpResponse(304, headers, error_code="NotModified")
-    return None
 
 
 def _override(headers: list[tuple[str, str]], request: S3Request) -> None:
@@ -255,9 +228,7 @@ async def _describe_part(
             headers.append(("x-amz-checksum-type", whole.type.name))
     elif number != 1:
         raise _no_such_part()
-    if end > start:
-        headers.append(("Content-Range", f"bytes {start}-{end - 1}/{version.size}"))
-    return HttpResponse(206, headers), start, end
+    return Delivery(206, start, end, version.size).response(headers), start, end
 
 
 async def _part(

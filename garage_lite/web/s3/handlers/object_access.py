@@ -7,14 +7,15 @@ from contextlib import contextmanager
 
 from garage_lite.core.errors import KeyIsDeleted, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.access.actions import GET_OBJECT, ON_EXISTING_OBJECTS
+from garage_lite.core.model.access.authority import is_granted
+from garage_lite.core.model.access.implied import versioned
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.web.s3.auth.actions import ACTIONS, versioned
+from garage_lite.web.s3.auth.actions import ACTIONS
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     action_of,
     bind_variables,
     denial,
-    is_granted,
     may_list_key,
     policy_for,
     refusal,

@@ -10,9 +10,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final
 
+from garage_lite.core.errors import AccessDenied, NoSuchKey
 from garage_lite.core.limits import KEY_BYTES_MAX, LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX
-from garage_lite.core.model.access.actions import GET_OBJECT
-from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, time_text, translate
@@ -29,15 +28,15 @@ _Entry = tuple[bytes, int | None]
 async def serve(visit: Visit) -> HttpResponse:
     query = visit.request.query
     if query.get("file"):
-        key = _key(visit, query["file"])
-        (version,) = await visit.context.objects.heads(visit.link.bucket_id, [key])
-        if version is None or not visit.permits(GET_OBJECT, visit.facts(key).load(version)):
-            raise Refusal(404, "links.not_in_folder")
-        return await send_file(visit, key, version)
+        try:
+            file = await visit.files.stat(_key(visit, query["file"]))
+        except (AccessDenied, NoSuchKey) as error:
+            raise Refusal(404, "links.not_in_folder") from error
+        return await send_file(visit, file)
     path = query.get("zip", query.get("folder", ""))
     if path and not path.endswith("/"):
         path += "/"
-    if not visit.may_list(_key(visit, path)):
+    if not visit.files.rights.may_list(_key(visit, path)):
         raise Refusal(403, "links.denied")
     return await (_archive if "zip" in query else _listing)(visit, path)
 
@@ -58,28 +57,11 @@ async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[_Entry]:
     found: list[_Entry] = []
     mark: ListMarker | None = ListMarker(after, False)
     while mark is not None and len(found) <= PAGE_ENTRIES:
-        page = await visit.context.listing.objects(
-            visit.link.bucket_id,
-            prefix=folder,
-            delimiter=b"/",
-            after=mark.key,
-            inclusive=mark.inclusive,
-            limit=PAGE_ENTRIES + 1,
-        )
-        folders = (key for key in page.prefixes if key > after and visit.may_list(key))
-        found += [(key, None) for key in folders if visit.permits(GET_OBJECT, visit.facts(key))]
-        found += [(e.key, e.size) for e in page.entries if await _is_visible(visit, e.key)]
+        page = await visit.files.list_folder(folder, mark, PAGE_ENTRIES + 1)
+        found += [(key, None) for key in page.prefixes if key > after]
+        found += [(entry.key, entry.size) for entry in page.entries]
         mark = page.next
     return sorted(found)
-
-
-async def _is_visible(visit: Visit, key: bytes) -> bool:
-    facts = visit.facts(key)
-    is_permitted = visit.permits(GET_OBJECT, facts)
-    if not facts.needs_version:
-        return is_permitted
-    (version,) = await visit.context.objects.heads(visit.link.bucket_id, [key])
-    return version is not None and visit.permits(GET_OBJECT, facts.load(version))
 
 
 async def _listing(visit: Visit, path: str) -> HttpResponse:
@@ -108,18 +90,10 @@ async def _listing(visit: Visit, path: str) -> HttpResponse:
 
 
 async def _archive(visit: Visit, path: str) -> HttpResponse:
-    def includes(key: bytes, version: ObjectVersion | None) -> bool:
-        ends = [at + 1 for at in range(len(folder), len(key)) if key[at] == ord("/")]
-        return (
-            version is not None
-            and all(visit.may_list(key[:end]) for end in ends)
-            and visit.permits(GET_OBJECT, visit.facts(key).load(version))
-        )
-
     if visit.request.method == "HEAD":
         raise Refusal(405, "links.wrong_method")
     folder, title = _key(visit, path), _title(visit, path)
-    selection = Selection(visit.link.bucket_id, folder, [b""], title, includes, LINK_ARCHIVE_BYTES)
+    selection = Selection(folder, [b""], title, LINK_ARCHIVE_BYTES)
     headers = attachment_headers(f"{title}.zip", "application/zip")
     is_chunked = visit.exchange.message.version >= (1, 1)
     if is_chunked:
@@ -133,16 +107,16 @@ async def _archive_body(
     visit: Visit, selection: Selection, is_chunked: bool
 ) -> AsyncGenerator[bytes, None]:
     """Raise Refusal or yield an empty chunk, and then yield the body."""
-    context, state = visit.context, visit.context.links
+    files, state = visit.files, visit.context.links
     if state.archives >= LINK_ARCHIVES_MAX:
         raise Refusal(429, "links.zip_busy")
     state.archives += 1
     try:
-        if not await fits(context, selection):
+        if not await fits(files, selection):
             raise Refusal(400, "links.zip_too_many")
         yield b""
         report_name = translate(visit.pages.language, "files.missing_name") + ".txt"
-        async with aclosing(zipped(context, selection, report_name)) as chunks:
+        async with aclosing(zipped(files, selection, report_name)) as chunks:
             async for chunk in chunks:
                 if chunk:
                     yield b"%x\r\n%b\r\n" % (len(chunk), chunk) if is_chunked else chunk

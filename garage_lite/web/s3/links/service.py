@@ -8,6 +8,8 @@ from typing import Final
 
 from garage_lite.core.errors import DiskFull, QuotaExceeded, StorageFailed
 from garage_lite.core.model.access.settings import Block, blocks
+from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.share_links import LinkKind, find_link
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
@@ -45,13 +47,9 @@ async def serve_link(context: S3Context, exchange: HttpExchange) -> HttpResponse
     method = request.method if request.method in ("HEAD", "PUT") else "GET"
     request.operation = find_operation(method, Scope.OBJECT, {}, {})
     request.verified = ANONYMOUS
-    # These headers have no effect on a link, so they must not satisfy a policy's conditions.
-    unused = ("x-amz-", "if-") if method == "PUT" else ("x-amz-",)
-    for name in [name for name in request.headers if name.startswith(unused)]:
-        del request.headers[name]
     visit = await _visit(context, exchange, request)
     link = visit.link
-    if blocks(visit.bucket, Block.POLICY):
+    if blocks(visit.files.bucket, Block.POLICY):
         raise Refusal(403, "links.blocked")
     if link.password_hash and request.method == "POST":
         return await password.check(visit)
@@ -65,7 +63,8 @@ async def serve_link(context: S3Context, exchange: HttpExchange) -> HttpResponse
 
 
 async def _visit(context: S3Context, exchange: HttpExchange, request: S3Request) -> Visit:
-    address = request.environment.origin(request.connection, request.header).address
+    client = request.environment.client(request.connection, request.header)
+    address = client.address
     await context.catalog.ensure_fresh()
     limiter, now_s = context.links.tokens_by_address, context.clock.monotonic_us() / 1e6
     if limiter.is_limited(address, now_s):
@@ -75,7 +74,9 @@ async def _visit(context: S3Context, exchange: HttpExchange, request: S3Request)
     if link is None:
         limiter.failed(address, now_s)
         raise Refusal(404, "links.invalid")
-    return Visit(context, exchange, request, _pages(request), link, address)
+    bucket = context.catalog.bucket_by_id(link.bucket_id)
+    files = Files(context, Principal.of_link(link, client), bucket)
+    return Visit(context, exchange, request, _pages(request), link, address, files)
 
 
 def explain(error: Exception, request: S3Request) -> HttpResponse:

@@ -17,12 +17,10 @@ from collections import Counter
 from contextlib import closing
 from typing import Final
 
-from garage_lite.core.errors import DiskFull, PreconditionFailed, QuotaExceeded
+from garage_lite.core.errors import AccessDenied, DiskFull, PreconditionFailed, QuotaExceeded
 from garage_lite.core.limits import KEY_BYTES_MAX, PUT_BYTES_MAX, UPLOAD_LINK_FILES_MAX
-from garage_lite.core.model.access.actions import PUT_OBJECT
 from garage_lite.core.model.file_dates import Headers, with_file_date
 from garage_lite.core.store.link_usage import LinkFull, LinkUsage, received
-from garage_lite.core.store.objects.requests import ANY, PutRequest, WriteCondition
 from garage_lite.core.store.share_links import find_link, token_text
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, time_text
@@ -69,7 +67,7 @@ async def serve(visit: Visit) -> HttpResponse:
     if length is None:
         raise Refusal(411, "links.no_length")
     size = int(length[0])
-    _authorize(visit, key)
+    await _authorize(visit, key)
     if not received(context.catalog, link).has_room(link, context.links.arriving[link.id] + size):
         raise _full(visit)
     if size > PUT_BYTES_MAX:
@@ -79,9 +77,11 @@ async def serve(visit: Visit) -> HttpResponse:
     return script_reply(200, _room(visit))
 
 
-def _authorize(visit: Visit, key: bytes) -> None:
-    if not visit.permits(PUT_OBJECT, visit.facts(key).load(None)):
-        raise Refusal(403, "links.upload_denied")
+async def _authorize(visit: Visit, key: bytes) -> None:
+    try:
+        await visit.files.require_write(key)
+    except AccessDenied as error:
+        raise Refusal(403, "links.upload_denied") from error
 
 
 def _room(visit: Visit) -> str:
@@ -115,7 +115,7 @@ class _CountedBody(RequestBody):
         if not chunk and not self.is_counted:
             context, link = self._visit.context, self._visit.link
             await context.catalog.ensure_fresh()
-            _authorize(self._visit, self._key)
+            await _authorize(self._visit, self._key)
             self._release()
             await self._usage.count(link, self._length)
             self.is_counted = True
@@ -139,10 +139,9 @@ class _CountedBody(RequestBody):
 async def _store(visit: Visit, key: bytes, size: int) -> None:
     context, state = visit.context, visit.context.links
     usage = LinkUsage(state.settings, context.catalog, state.node)
-    headers, guard = _headers(visit.request, key), WriteCondition(if_none_match=ANY)
     with closing(_CountedBody(visit, key, size, usage)) as body:
         try:
-            await context.objects.put(PutRequest(visit.bucket, key, body, headers, guard=guard))
+            await visit.files.write(key, body, _headers(visit.request, key), replace=False)
         except LinkFull as error:
             raise _full(visit) from error
         except (QuotaExceeded, DiskFull, PreconditionFailed):

@@ -29,7 +29,7 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
 )
 from garage_lite.core.store.objects.checksums import DIGEST_BYTES
-from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition, etag_matches
+from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -249,14 +249,19 @@ def _check_redirect(location: str) -> None:
         )
 
 
-def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str, str]]:
-    """Return the response headers that describe a version. `checksum` adds its additional
-    checksum."""
-    headers = [
+def validator_headers(version: ObjectVersion) -> list[tuple[str, str]]:
+    """Return the response headers with which a client can revalidate or resume a download."""
+    return [
         ("ETag", f'"{version.etag_text}"'),
         ("Last-Modified", http_date(version.mtime_ms // 1000)),
         ("Accept-Ranges", "bytes"),
     ]
+
+
+def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str, str]]:
+    """Return the response headers that describe a version. `checksum` adds its additional
+    checksum."""
+    headers = validator_headers(version)
     content_type = DEFAULT_CONTENT_TYPE
     for name, value in version.meta.headers:
         if name == "content-type":
@@ -335,23 +340,6 @@ def customer_key(header: Header, prefix: str = "x-amz-") -> CustomerKey | None:
     except (binascii.Error, ValueError) as error:
         raise S3Error("InvalidArgument", "The secret key is not base64.") from error
     return CustomerKey.checked(secret, md5)
-
-
-def requested_range(header: Header, version: ObjectVersion) -> tuple[int, int] | None:
-    """Return the requested byte range [start, end), or None for the whole object.
-
-    With If-Range, the range applies only if the client's copy is current (RFC 9110, section
-    13.1.5). Raises the same errors as `parse_range`.
-    """
-    text, same = header("range"), header("if-range")
-    if text is not None and same is not None:
-        if same.startswith('"'):
-            matches = etag_matches(same, version)
-        else:
-            matches = parse_http_date(same) == version.mtime_ms // 1000
-        if not matches:
-            return None
-    return parse_range(text, version.size)
 
 
 def parse_range(text: str | None, size: int) -> tuple[int, int] | None:

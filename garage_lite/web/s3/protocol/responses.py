@@ -18,6 +18,7 @@ from urllib.parse import quote_from_bytes, urlsplit
 from garage_lite.core.errors import ContentGone
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import Checksum, ObjectVersion, VersionKind
+from garage_lite.core.store.objects.reader import ByteStream
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.web.http.request import HttpExchange
@@ -179,7 +180,11 @@ async def attach_content(
     except ContentGone:
         await objects.check_not_lost(bucket, key, version)
         raise
-    if end - start <= _COLLECT_BYTES_MAX:
+    await attach_stream(reply, stream, end - start)
+
+
+async def attach_stream(reply: HttpResponse, stream: ByteStream, length: int) -> None:
+    if length <= _COLLECT_BYTES_MAX:
         reply.body = b"".join([chunk async for chunk in stream])
     else:
-        reply.stream, reply.length = stream, end - start
+        reply.stream, reply.length = stream, length

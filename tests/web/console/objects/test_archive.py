@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from garage_lite.core.store.listing.service import Listing
 from garage_lite.web.console.objects.request import send_all
 from garage_lite.web.s3.archive.selection import Selection, fits, zipped
+from tests.core.store.files.support import files_of
 from tests.core.store.world import World, pattern
 from tests.waiting import until_async
 
@@ -21,14 +21,11 @@ HOSTILE = [
 @pytest.fixture
 async def w(tmp_path):
     async with World(tmp_path) as world:
-        world.s3 = SimpleNamespace(
-            objects=world.objects, listing=Listing(world.tables), clock=world.clock
-        )
         yield world
 
 
 async def download(w, folder, names):
-    chunks = zipped(w.s3, Selection(w.bucket.id, folder, names, "top"), "missing.txt")
+    chunks = zipped(files_of(w), Selection(folder, names, "top"), "missing.txt")
     return zipfile.ZipFile(io.BytesIO(b"".join([chunk async for chunk in chunks])))
 
 
@@ -62,15 +59,13 @@ async def test_a_selection_has_each_file_once_and_reports_missing_ones(w):
 async def test_too_many_files_are_refused_in_advance(w):
     for n in range(5):
         await w.put(b"%d" % n, b"")
-    assert await fits(
-        w.s3, Selection(w.bucket.id, b"", [b"1", b"2"], "top", directory_bytes_max=100)
-    )
-    assert not await fits(w.s3, Selection(w.bucket.id, b"", [b""], "top", directory_bytes_max=100))
+    assert await fits(files_of(w), Selection(b"", [b"1", b"2"], "top", directory_bytes_max=100))
+    assert not await fits(files_of(w), Selection(b"", [b""], "top", directory_bytes_max=100))
 
 
 async def test_an_archive_that_ends_after_a_file_header_releases_the_file(w):
     await w.put(b"big", pattern(9000))
-    chunks = zipped(w.s3, Selection(w.bucket.id, b"", [b""], "top"), "missing.txt")
+    chunks = zipped(files_of(w), Selection(b"", [b""], "top"), "missing.txt")
     await anext(chunks)
     assert w.budget.reservation_count > 0
     await chunks.aclose()

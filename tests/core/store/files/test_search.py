@@ -2,11 +2,11 @@
 
 import pytest
 
+from garage_lite.core.store.files import search
+from garage_lite.core.store.files.ordering import Order, Search
+from garage_lite.core.store.files.search import View, read_stretch
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.web.console.objects import sorted_listing
-from garage_lite.web.console.objects.ordering import Order, Search
-from garage_lite.web.console.objects.sorted_listing import View, read_stretch
 from tests.core.store.world import World
 
 NAMES = ["1", "2", "010", "11", "9" * 30, "a", "A 2.txt", "a 10.txt", "a.txt", "Été", "f", "Z"]
@@ -48,8 +48,8 @@ class ShortPages(Listing):
 
 
 async def test_stretches_add_up_to_the_order_of_the_whole_folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(sorted_listing, "ENTRIES_MAX", 5)
-    monkeypatch.setattr(sorted_listing, "READ_KEYS_MAX", 8)
+    monkeypatch.setattr(search, "ENTRIES_MAX", 5)
+    monkeypatch.setattr(search, "READ_KEYS_MAX", 8)
     async with World(tmp_path) as w:
         for n in range(30):
             await w.put(b"f/%d" % n, bytes(n))

@@ -1,7 +1,6 @@
 """Tests that copying and moving in the file browser never loses a file."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -11,11 +10,12 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.object_lock.retention import VersionLock, with_initial_lock
 from garage_lite.core.model.tags import from_attributes, initial_attributes
+from garage_lite.core.store.files import batch as batch_module
+from garage_lite.core.store.files.batch import Batch, Pair, overlap
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.web.console.objects import move
-from garage_lite.web.console.objects.move import Batch, Pair, refusal
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
+from tests.core.store.files.support import files_of
 from tests.core.store.world import Bytes, World, pattern
 
 
@@ -26,10 +26,7 @@ async def w(tmp_path):
 
 
 def batch(w, target=None, *, is_move=True, **options):
-    s3 = SimpleNamespace(
-        objects=w.objects, copies=w.copies, listing=Listing(w.tables), clock=w.clock
-    )
-    return Batch(s3, w.bucket, target or w.bucket, is_move, **options)
+    return Batch(files_of(w), files_of(w, target), is_move, **options)
 
 
 async def contents(w):
@@ -38,7 +35,7 @@ async def contents(w):
 
 
 def reasons(done):
-    return {problem["key"]: problem["reason"] for problem in done.problems}
+    return {problem.key.decode(): problem.reason for problem in done.problems}
 
 
 @pytest.mark.parametrize("encrypted", [False, True])
@@ -75,7 +72,7 @@ async def test_a_move_records_the_upload_date_if_the_metadata_has_room(w, note_b
 
 
 async def test_a_folder_is_merged_in_batches_and_replaces_only_on_request(w, monkeypatch):
-    monkeypatch.setattr(move, "BATCH_KEYS_MAX", 2)
+    monkeypatch.setattr(batch_module, "BATCH_KEYS_MAX", 2)
     before = {b"a/": b"", b"a/1": b"1", b"a/2": b"2", b"a/s/3": b"3", b"b/": b"", b"b/2": b"old"}
     for key, content in before.items():
         await w.put(key, content)
@@ -152,13 +149,13 @@ async def test_the_quota_stops_a_copy(w):
 @pytest.mark.parametrize(
     ("pairs", "within", "across"),
     [
-        ([(b"a", b"a")], "browser.same_place", None),
-        ([(b"a/", b"a/b/a/")], "browser.into_itself", None),
+        ([(b"a", b"a")], "same_place", None),
+        ([(b"a/", b"a/b/a/")], "into_itself", None),
         ([(b"a/", b"ab/")], None, None),
-        ([(b"a", b"b"), (b"b", b"c")], "browser.overlapping", None),
-        ([(b"x/a", b"a"), (b"y/a", b"a")], "browser.overlapping", "browser.overlapping"),
+        ([(b"a", b"b"), (b"b", b"c")], "overlapping", None),
+        ([(b"x/a", b"a"), (b"y/a", b"a")], "overlapping", "overlapping"),
     ],
 )
 def test_impossible_requests_are_refused(pairs, within, across):
     pairs = [Pair(*pair) for pair in pairs]
-    assert (refusal(pairs, True), refusal(pairs, False)) == (within, across)
+    assert (overlap(pairs, True), overlap(pairs, False)) == (within, across)

@@ -1,0 +1,16 @@
+"""The file service, which acts on files for a principal. Unlike the rest of the store, it
+authorizes each operation itself, with the same table of implied actions as S3.
+
+    principal   who acts, and from where
+    rights      what a principal may do in a bucket
+    scope       what all operations share
+    service     `Files`, which has the operations of the next five modules
+    reading     stat and read
+    listing     list a folder, walk all files below it, and search
+    writing     uploads and deletions
+    transfer    copy and move one file
+    history     versions, deleted files and restoring them
+    search      sorting and searching a whole folder in bounded memory
+    ordering    sort orders and name matching
+    batch       copying or moving many files, with a report
+"""

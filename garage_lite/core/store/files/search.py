@@ -1,0 +1,106 @@
+"""Sorts and searches a folder of any size in bounded memory.
+
+The store lists keys only in byte order, so any other order requires reading the whole folder. One
+call reads a bounded stretch of it and returns the first entries of that stretch in the wanted
+order. The caller requests one stretch after the other and merges them. The node keeps no state in
+between, and the work ends when the user leaves the page.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from garage_lite.core.ids import BucketId
+from garage_lite.core.ports import Clock
+from garage_lite.core.store.files.ordering import Order, Search
+from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
+from garage_lite.core.store.listing.service import Listing
+
+ENTRIES_MAX: Final = 1000
+"""Maximum number of entries in a response."""
+READ_KEYS_MAX: Final = 20_000
+READ_US_MAX: Final = 500_000
+"""A request reads no further page after this many keys or this much time."""
+_YIELD_ENTRIES: Final = 200
+
+
+class Ranked(NamedTuple):
+    rank: bytes
+    key: bytes
+    size: int = 0
+    mtime_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    folder: bytes
+    order: Order
+    search: Search
+    """If it has words, subfolders are searched too."""
+    after: tuple[bytes, bytes] = (b"", b"")
+    """The rank and key of the last entry that the browser already has."""
+
+
+class Stretch(NamedTuple):
+    entries: list[Ranked]
+    found: int
+    """The number of entries after `View.after`, including those beyond ENTRIES_MAX."""
+    read: int
+    next: ListMarker | None
+
+
+async def read_stretch(
+    listing: Listing, clock: Clock, bucket: BucketId, view: View, start: ListMarker
+) -> Stretch:
+    """Read the folder from `start` until it ends or a limit is reached."""
+    until_us = clock.monotonic_us() + READ_US_MAX
+    best: list[Ranked] = []
+    found = read = 0
+    while True:
+        page = await listing.objects(
+            bucket,
+            prefix=view.folder,
+            delimiter=b"" if view.search else b"/",
+            after=start.key,
+            inclusive=start.inclusive,
+            file_dates=True,
+        )
+        read += len(page.entries) + len(page.prefixes)
+        for count, entry in enumerate(_ranked(view, page), 1):
+            if entry[:2] > view.after:
+                found += 1
+                best.append(entry)
+            if count % _YIELD_ENTRIES == 0:
+                _keep_first(best)
+                await asyncio.sleep(0)
+        _keep_first(best)
+        if page.next is None or read >= READ_KEYS_MAX or clock.monotonic_us() >= until_us:
+            return Stretch(best, found, read, page.next)
+        start = page.next
+
+
+def _keep_first(entries: list[Ranked]) -> None:
+    entries.sort()
+    del entries[ENTRIES_MAX:]
+
+
+def _ranked(view: View, page: ListPage) -> Iterator[Ranked]:
+    skip = len(view.folder)
+    for prefix in page.prefixes:
+        yield Ranked(view.order.of_folder(prefix[skip:]), prefix)
+    for entry in page.entries:
+        path = entry.key[skip:]
+        if view.search:
+            yield from (_entry(view, match, entry) for match in view.search.matches(path))
+        elif path:  # The folder's own marker is not listed.
+            yield _entry(view, path, entry)
+
+
+def _entry(view: View, path: bytes, entry: ListEntry) -> Ranked:
+    if path.endswith(b"/"):
+        return Ranked(view.order.of_folder(path), view.folder + path)
+    rank = view.order.of_file(path, entry.size, entry.mtime_ms)
+    return Ranked(rank, entry.key, entry.size, entry.mtime_ms)
