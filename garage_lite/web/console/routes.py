@@ -35,6 +35,7 @@ from garage_lite.web.console.objects import (
     move,
     share,
     sorted_listing,
+    thumbnails,
     uploads,
     versions,
 )
@@ -56,7 +57,18 @@ from garage_lite.web.console.wizard import (
 
 _SETUP: Final = (claim, storage, cluster, location, bucket, connect)
 _RESTORE: Final = (backup_choice, backup_opening, restore)
-_OBJECTS: Final = (archive, browse, download, links, move, share, sorted_listing, uploads, versions)
+_OBJECTS: Final = (
+    archive,
+    browse,
+    download,
+    links,
+    move,
+    share,
+    sorted_listing,
+    thumbnails,
+    uploads,
+    versions,
+)
 MODULES: Final = (
     home,
     login,

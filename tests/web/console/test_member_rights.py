@@ -26,6 +26,8 @@ READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/zip POS
 WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
     POST:/versions/restore POST:/versions/delete POST:/deleted/restore"""
+ON_THUMBNAILS = "GET:/api/objects/{bucket}/thumbnail PUT:/api/objects/{bucket}/thumbnail"
+"""objects/test_thumbnails.py checks who may use them."""
 ON_FILES = {
     each.replace(":", ":/api/objects/{bucket}"): each for each in f"{READS} {WRITES}".split()
 }
@@ -63,7 +65,7 @@ def test_every_operation_and_route_has_a_rule():
     levels = {
         "ADMIN": ADMIN_ROUTES,
         "PUBLIC": PUBLIC_ROUTES,
-        "MEMBER": " ".join([PERSONAL, *ON_FILES]),
+        "MEMBER": " ".join([PERSONAL, ON_THUMBNAILS, *ON_FILES]),
     }
     expected = {name: level for level, names in levels.items() for name in names.split()}
     assert {name: route.access.name for name, route in ROUTES.items()} == expected

@@ -4,12 +4,13 @@ authorizes each operation itself, with the same table of implied actions as S3.
     principal   who acts, and from where
     rights      what a principal may do in a bucket
     scope       what all operations share
-    service     `Files`, which has the operations of the next five modules
+    service     `Files`, which has the operations of the next six modules
     reading     stat and read
     listing     list a folder, walk all files below it, and search
     writing     uploads and deletions
     transfer    copy and move one file
     history     versions, deleted files and restoring them
+    thumbnails  store and read the thumbnail of a file
     search      sorting and searching a whole folder in bounded memory
     ordering    sort orders and name matching
     batch       copying or moving many files, with a report

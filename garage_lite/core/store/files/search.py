@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
@@ -32,6 +33,8 @@ class Ranked(NamedTuple):
     key: bytes
     size: int = 0
     mtime_ms: int = 0
+    content: bytes = b""
+    thumbnail: Thumbnail | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,4 +106,4 @@ def _entry(view: View, path: bytes, entry: ListEntry) -> Ranked:
     if path.endswith(b"/"):
         return Ranked(view.order.of_folder(path), view.folder + path)
     rank = view.order.of_file(path, entry.size, entry.mtime_ms)
-    return Ranked(rank, entry.key, entry.size, entry.mtime_ms)
+    return Ranked(rank, entry.key, entry.size, entry.mtime_ms, entry.content, entry.thumbnail)

@@ -159,6 +159,7 @@ class Transfers(Scope):
             acl=acl,
             sse_s3=is_encrypted,
             any_size=True,
+            with_thumbnail=True,
         )
         rewrites = is_encrypted or encrypts_by_default(target.bucket)
         try:

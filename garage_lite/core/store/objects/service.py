@@ -81,6 +81,10 @@ class Objects:
         self.website_cache: WebsiteCache | None = None
         """None until a website is visited in a cluster."""
 
+    @property
+    def storage(self) -> Storage:
+        return self._storage
+
     def open_website_cache(self) -> WebsiteCache | None:
         """Return the cache for websites, or None on a single node, which reads locally anyway."""
         if self._tables.single_node:

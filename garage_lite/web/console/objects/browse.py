@@ -15,6 +15,7 @@ from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
 )
+from garage_lite.web.console.objects.thumbnails import thumbnail_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -48,6 +49,8 @@ def _object_json(entry: ListEntry) -> dict[str, Any]:
         "size": entry.size,
         "modified": entry.mtime_ms,
         "etag": etag_text(entry.etag, entry.parts),
+        "content": entry.content.hex(),
+        "thumbnail": thumbnail_json(entry.thumbnail),
     }
 
 

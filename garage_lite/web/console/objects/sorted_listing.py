@@ -15,6 +15,7 @@ from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
 )
+from garage_lite.web.console.objects.thumbnails import thumbnail_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token
 
@@ -58,6 +59,8 @@ def _as_json(entry: Ranked) -> dict[str, Any]:
         "size": entry.size,
         "modified": entry.mtime_ms,
         "rank": entry.rank.hex(),
+        "content": entry.content.hex(),
+        "thumbnail": thumbnail_json(entry.thumbnail),
     }
 
 

@@ -54,7 +54,7 @@ def _headers(ctx: RequestContext, key: bytes) -> tuple[tuple[str, str], ...]:
     return with_file_date(headers, int(modified_ms[0])) if modified_ms else headers
 
 
-def _body(ctx: RequestContext) -> RequestBody:
+def request_body(ctx: RequestContext) -> RequestBody:
     request = ctx.request
     return RequestBody(request.content, DeclaredBody(request.content_length), None, lambda: None)
 
@@ -71,9 +71,9 @@ async def present(ctx: RequestContext) -> web.StreamResponse:
 async def put(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as an object."""
     files, key = await requested_files(ctx), requested_key(ctx)
-    with closing(_body(ctx)) as body:
+    with closing(request_body(ctx)) as body:
         version = await files.write(key, body, _headers(ctx, key))
-    return as_json({"size": version.size, "etag": version.etag_text})
+    return as_json({"size": version.size, "etag": version.etag_text, "content": version.id.hex()})
 
 
 async def begin(ctx: RequestContext) -> web.StreamResponse:
@@ -96,7 +96,7 @@ async def put_part(ctx: RequestContext) -> web.StreamResponse:
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
         raise InvalidArgument(f"The part number must be between 1 and {PART_NUMBER_MAX}.")
     upload_id = upload_id_from(ctx.path_params["upload"])
-    with closing(_body(ctx)) as body:
+    with closing(request_body(ctx)) as body:
         part = await files.write_part(key, upload_id, int(number), body)
     return as_json({"etag": part.etag_text, "size": part.size})
 
@@ -116,10 +116,10 @@ async def complete(ctx: RequestContext) -> web.StreamResponse:
     """
     files, key = await requested_files(ctx), requested_key(ctx)
     upload_id = upload_id_from(ctx.path_params["upload"])
-    with closing(_body(ctx)) as body:
+    with closing(request_body(ctx)) as body:
         etags, size = _parse_completion(await body.read_all(XML_BYTES_MAX))
     result = await files.complete_upload(key, upload_id, etags, size)
-    return as_json({"size": size, "etag": result.etag})
+    return as_json({"size": size, "etag": result.etag, "content": upload_id.hex()})
 
 
 def _parse_completion(content: bytes) -> tuple[list[str], int]:

@@ -9,6 +9,7 @@ errors      error codes, statuses and XML bodies
 unsupported errors for missing operations and MinIO's extensions
 headers     stored headers, ranges, conditions and dates
 delivery    the status and the bytes of a download, for every front end
+thumbnails  the response with a thumbnail
 spelling    empty, repeated and differently spelled headers
 xml         XML escaping and bounded parsing
 config_xml  bucket configuration documents as XML and JSON
