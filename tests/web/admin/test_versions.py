@@ -15,8 +15,10 @@ from garage_lite.core.model.access.settings import (
     is_public_object,
 )
 from garage_lite.core.model.rowkeys import upload_row
+from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.versions import emptying, scan
+from garage_lite.core.store.versions.deleted import FIRST, deleted_page
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.table.schema import Update
 from garage_lite.web.admin.handlers import versioning as operations
@@ -75,17 +77,20 @@ async def test_scans_agree_with_the_history_across_pages(lone, seed):
     assert sum(part["oldVersions"] for part in parts) == len(old)
     assert sum(part["oldBytes"] for part in parts) == sum(old)
 
-    found, at = [], scan.DeletedPosition()
+    found, at = [], FIRST
     while at is not None:
-        more, at = await scan.find_deleted(bucket.listing, bucket.id, b"", at)
+        more, _, at = await deleted_page(
+            bucket.listing, bucket.id, Listable(b"", [], lambda _: True), at
+        )
         found += [(one.version.key, one.version.size) for one in more]
     last = {key: [size for size in sizes if size] for key, sizes in history.items()}
     deleted = [key for key in sorted(history) if last[key] and history[key][-1] is None]
     assert deleted and found == [(key, last[key][-1]) for key in deleted]
 
 
-async def test_undelete_removes_only_the_markers_above_the_last_version(lone, monkeypatch):
-    monkeypatch.setattr(scan, "PAGE_VERSIONS", 10)
+@pytest.mark.parametrize("page", [2, 10])
+async def test_undelete_removes_only_the_markers_above_the_last_version(lone, monkeypatch, page):
+    monkeypatch.setattr(scan, "PAGE_VERSIONS", page)
     bucket = await new_bucket(lone)
     for content in (b"1", None, b"2", None, None):
         await (bucket.put(b"a", content) if content else bucket.delete(b"a"))

@@ -21,8 +21,8 @@ PERSONAL = """
     GET:/api/endpoints GET:/api/endpoints/sites GET:/api/endpoints/applications
     GET:/api/links DELETE:/api/links/{link}
 """
-READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/zip POST:/zip
-    POST:/zip/check POST:/present POST:/links"""
+READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
+    POST:/zip POST:/zip/check POST:/present POST:/links"""
 WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
     POST:/versions/restore POST:/versions/delete POST:/deleted/restore"""
@@ -109,8 +109,9 @@ def test_the_top_of_a_bucket_shows_only_the_members_folders(home):
     ann, files = home.ann, home.files
     assert ann.ask("GET", files)["folders"] == ["ann/", "common/"]
     assert [e["key"] for e in ann.ask("GET", f"{files}/sorted")["entries"]] == ["ann/", "common/"]
-    for path in ("sorted?search=file", "deleted", "zip"):
-        assert ann.call("GET", f"{files}/{path}").status == 403
+    found = ann.ask("GET", f"{files}/sorted", search="file")["entries"]
+    assert {each["key"].partition("/")[0] for each in found} == {"ann", "common"}
+    assert ann.call("GET", f"{files}/zip").status == 403
     for kind, key in (("folder", ""), ("upload", "common/")):
         body = {"kind": kind, "seconds": 60, "limitBytes": int(kind == "upload")}
         assert ann.call("POST", f"{files}/links", body, key=key).status == 403
@@ -175,3 +176,28 @@ def test_a_deny_holds_in_archives_copies_and_links(home, node):
     copied = eve.ask("POST", f"{files}/copy", {"items": [{"from": "anne/", "to": "mine/"}]})
     assert copied["files"] == 0 and len(copied["problems"]) == 1
     assert re.search(r"eve +\(whole bucket\)", node.cli("bucket", "info", "hidden"))
+
+
+def test_a_search_and_the_bin_hide_what_a_member_may_not_list(node, home):
+    made = node.asked("CreateBucket", {"globalAlias": "searched"})["id"]
+    node.asked("SetBucketVersioning", {"bucketId": made, "enabled": True})
+    deny = {"Effect": "Deny", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::searched"}
+    deny["Condition"] = {"StringLike": {"s3:prefix": "b/secret/*"}}
+    sam = new_member(node, "sam", policy=json.dumps({"Statement": [deny]}))
+    for folder in ("b/", "d/e/"):
+        grant = {"name": "sam", "bucketId": made, "folder": folder, "access": "read"}
+        node.asked("AllowBucketAccount", grant)
+    at, keys = f"/api/objects/{made}", ["a/x", "b/secret/x", "b/x", "d/e/x", "d/x"]
+    for key in keys:
+        home.admin.ask("PUT", f"{at}/content", b"x", key=key)
+    found = sam.ask("GET", f"{at}/sorted", search="X")
+    assert ([each["key"] for each in found["entries"]], found["read"]) == (["b/x", "d/e/x"], 2)
+    assert b"secret" not in sam.call("GET", f"{at}/zip", key="b/").body
+    home.admin.ask("POST", f"{at}/delete", {"keys": keys})
+    assert [each["key"] for each in sam.ask("GET", f"{at}/deleted")["objects"]] == ["b/x", "d/e/x"]
+    rows = sam.ask("GET", f"{at}/bin")["entries"]
+    assert sorted(each["key"].split()[1] for each in rows) == ["b/x", "d/e/x"]
+    for folder in ("a/", "b/secret/"):
+        assert sam.call("GET", f"{at}/bin", folder=folder).status == 403
+    for bad in ({"deletion": "job-1"}, {"from": "x"}, {"afterRank": "g"}, {"folder": "b"}):
+        assert sam.call("GET", f"{at}/bin", **bad).status == 400

@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import NoSuchKey, NoSuchVersion
+from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
+from garage_lite.core.store.files.bin import BinSelection, BinStretch, BinView, read_bin
+from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.transfer import Transfers
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
-from garage_lite.core.store.versions.recovery import copy_to_current, undelete
-from garage_lite.core.store.versions.scan import (
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.versions.deleted import (
     DeletedObject,
+    DeletedPage,
     DeletedPosition,
-    find_deleted,
-    page_after,
+    deleted_page,
 )
+from garage_lite.core.store.versions.recovery import copy_to_current, marker_removal, undelete
+from garage_lite.core.store.versions.scan import PAGES_MAX, page_after
 
 PAGE_VERSIONS: Final = 50
+DELETED_WANTED: Final = 100
+"""A list of deleted files reads no further page once it has found this many."""
+_LOOKUPS_MAX: Final = 8
 
 
 class History(Transfers):
-    """Each method raises AccessDenied before it changes anything."""
+    """Each method but `restore_found` raises AccessDenied before it changes anything."""
 
     async def versions(self, key: bytes, start: VersionListMarker) -> VersionPage:
         """Return the next versions and delete markers of a key, newest first."""
@@ -34,11 +42,28 @@ class History(Transfers):
         return page
 
     async def deleted(
-        self, prefix: bytes, start: DeletedPosition, matches: Callable[[bytes], bool] | None
+        self, prefix: bytes, start: DeletedPosition, search: Search
     ) -> tuple[list[DeletedObject], DeletedPosition | None]:
-        """Return the next deleted files below a prefix. See `find_deleted`."""
-        self.rights.require_list(prefix, LIST_VERSIONS)
-        return await find_deleted(self.store.listing, self.bucket.id, prefix, start, matches)
+        """Return the next deleted files below a prefix in key order, and where to continue.
+
+        The list can be empty although there is more to search.
+        """
+        scope = self.rights.listable(prefix, LIST_VERSIONS)
+        found: list[DeletedObject] = []
+        for _ in range(PAGES_MAX):
+            page = await deleted_page(self.store.listing, self.bucket.id, scope, start)
+            found += [each for each in page.found if search.is_in(each.version.key)]
+            if page.next is None or len(found) >= DELETED_WANTED:
+                break
+            start = page.next
+        return found, page.next
+
+    async def bin(self, view: BinView, after_rank: bytes, start: DeletedPosition) -> BinStretch:
+        """Return the first rows of the next stretch of a folder's bin."""
+        store, scope = self.store, self.rights.listable(view.folder, LIST_VERSIONS)
+        return await read_bin(
+            store.listing, store.clock, self.bucket.id, scope, view, after_rank, start
+        )
 
     async def restore(self, key: bytes, version_id: str) -> None:
         """Add a copy of a version as the current one."""
@@ -51,12 +76,50 @@ class History(Transfers):
         Return False, and change nothing, if the key has been written again.
         """
         store, source = self.store, await self._restorable(key, version_id)
-        if not await undelete(store.listing, store.objects, self.bucket, key):
-            if (current := await self._stored(key)) is not None:
-                return current.timestamp == source.timestamp
-            # There are too many delete markers to remove in one request.
-            await copy_to_current(store.objects, store.copies, self.bucket, key, source)
-        return True
+        if await undelete(store.listing, store.objects, self.bucket, key):
+            return True
+        current = await self._stored(key)
+        if current is None:
+            raise NoSuchVersion  # It has expired in the meantime.
+        return current.timestamp == source.timestamp
+
+    async def selected_deleted(
+        self, selection: BinSelection, prefix: bytes, start: DeletedPosition
+    ) -> DeletedPage:
+        """Return the selected files in the next page below one of the selection's prefixes."""
+        scope = self.rights.listable(prefix, LIST_VERSIONS)
+        page = await deleted_page(self.store.listing, self.bucket.id, scope, start)
+        found = [each for each in page.found if selection.includes(each.version.key, each.deletion)]
+        return page._replace(found=found)
+
+    async def restore_found(self, found: Sequence[DeletedObject]) -> dict[bytes, CallerError]:
+        """Bring back files that a page has just shown as deleted, with one write for all of them.
+
+        Only delete markers are removed, so this needs no quota and replaces no newer file. Return
+        the error of each file that stays deleted, which can be AccessDenied.
+        """
+        store = self.store
+        errors: dict[bytes, CallerError] = {}
+        wanted: list[DeleteKey] = []
+
+        async def prepare(deleted: DeletedObject) -> None:
+            key = deleted.version.key
+            try:
+                await self._restorable(key, deleted.version.version_id)
+                if not deleted.markers:
+                    await undelete(store.listing, store.objects, self.bucket, key)
+            except CallerError as error:
+                errors[key] = error
+            else:
+                wanted.extend(marker_removal(key, marker) for marker in deleted.markers)
+
+        for at in range(0, len(found), _LOOKUPS_MAX):
+            await asyncio.gather(*map(prepare, found[at : at + _LOOKUPS_MAX]))
+        results = await store.objects.delete_many(self.bucket, wanted)
+        for each, result in zip(wanted, results, strict=True):
+            if isinstance(result, CallerError):
+                errors[each.key] = result
+        return errors
 
     async def _restorable(self, key: bytes, version_id: str) -> ObjectVersion:
         """Return a version that the principal may copy onto its own key."""

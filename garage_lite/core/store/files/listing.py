@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Final
 
+from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
-from garage_lite.core.store.files.search import Ranked, Stretch, View, read_stretch
+from garage_lite.core.store.files.search import Ranked, Stretch, View, read_stretch, shown_page
 from garage_lite.core.store.listing.pages import ListMarker, ListPage
 
 START: Final = ListMarker(b"", False)
@@ -60,25 +61,28 @@ class Listings(Scope):
         bucket = self.bucket.id
         return await self.store.listing.objects(bucket, prefix=folder, after=after, limit=limit)
 
+    async def list_shown(
+        self, folder: bytes, start: ListMarker, limit: int = LIST_KEYS_MAX
+    ) -> ListPage:
+        """Return the next files at any depth below a folder whose names may be listed, as a search
+        does. A page can be empty although it has a `next`. Raises AccessDenied."""
+        scope = self.rights.listable(folder)
+        return await shown_page(self.store.listing, self.bucket.id, scope, start, limit)
+
     def require_walk(self, folder: bytes) -> None:
-        """Raise AccessDenied as `walk` would."""
+        """Raise AccessDenied unless the folder itself may be listed with its subfolders."""
         if not self.rights.hides_unreadable:
             self.rights.require_list(folder)
         elif not self.rights.may_list(folder):
             raise not_yours()
 
     async def walk(self, folder: bytes) -> AsyncIterator[bytes]:
-        """Yield the keys of all files below a folder, in order. Raises AccessDenied."""
-        rights, mark = self.rights, START
+        """Yield the keys of all pages of `list_shown`. Raises AccessDenied."""
+        mark = START
         while True:
-            self.require_walk(folder)
-            page = await self.store.listing.objects(
-                self.bucket.id, prefix=folder, after=mark.key, inclusive=mark.inclusive
-            )
-            for key, *_ in page.entries:
-                ends = (at + 1 for at in range(len(folder), len(key)) if key[at] == ord("/"))
-                if not rights.hides_unreadable or all(rights.may_list(key[:end]) for end in ends):
-                    yield key
+            page = await self.list_shown(folder, mark)
+            for entry in page.entries:
+                yield entry.key
             if page.next is None:
                 return
             mark = page.next
@@ -86,16 +90,16 @@ class Listings(Scope):
     async def search(self, view: View, start: ListMarker = START) -> Stretch:
         """Return the first entries of the next stretch of a sorted or searched folder.
 
-        Raises AccessDenied.
+        A search from above an account's folders covers all of them. Raises AccessDenied.
         """
         rights, folder = self.rights, view.folder
         if rights.hides_unreadable:
             raise not_yours()
-        if view.search:
-            rights.require_list(folder)
         if view.search or rights.may_list(folder):
-            store = self.store
-            return await read_stretch(store.listing, store.clock, self.bucket.id, view, start)
+            store, scope = self.store, rights.listable(folder)
+            return await read_stretch(
+                store.listing, store.clock, self.bucket.id, scope, view, start
+            )
         names = rights.folders_toward_own(folder)
         own = sorted(Ranked(view.order.of_folder(name[len(folder) :]), name) for name in names)
         return Stretch(own, len(own), len(own), None)

@@ -68,6 +68,10 @@ class Search:
     def __bool__(self) -> bool:
         return bool(self._words)
 
+    def continue_after(self, path: bytes) -> None:
+        """Let `matches` leave out the folders that an earlier search has yielded for `path`."""
+        self._folder = path[: path.rfind(b"/") + 1]
+
     def matches(self, path: bytes) -> Iterator[bytes]:
         """Yield the matching folders that `path` is in, and `path` itself if its name matches.
 

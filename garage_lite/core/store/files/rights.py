@@ -39,6 +39,7 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Client, Kind, Principal
+from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
 from garage_lite.core.text.coded import coded
 
@@ -211,6 +212,14 @@ class Rights:
             if self.folders_toward_own(prefix):
                 raise AccessDenied(coded("account.in_folder", "Open one of your folders first."))
             raise not_yours()
+
+    def listable(self, prefix: bytes, action: str = LIST_BUCKET) -> Listable:
+        """Return what may be listed at any depth below a prefix. Raises AccessDenied if nothing
+        may. The result remembers decisions, so use it for one request or page."""
+        own = map(str.encode, self.folders())
+        if not (found := Listable(prefix, own, lambda folder: self.may_list(folder, action))):
+            raise not_yours()
+        return found
 
     @property
     def hides_unreadable(self) -> bool:

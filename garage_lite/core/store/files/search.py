@@ -14,9 +14,11 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.files.ordering import Order, Search
+from garage_lite.core.store.listing.listable import END, Listable
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
 from garage_lite.core.store.listing.service import Listing
 
@@ -55,22 +57,51 @@ class Stretch(NamedTuple):
     next: ListMarker | None
 
 
+async def shown_page(
+    listing: Listing,
+    bucket: BucketId,
+    scope: Listable,
+    start: ListMarker,
+    limit: int = LIST_KEYS_MAX,
+) -> ListPage:
+    """Return the next files in `scope`, at any depth. A page can be empty and have a `next`."""
+    if start.key < scope.prefix or not start.key:
+        start = ListMarker(scope.first_from(scope.prefix), True)
+    page = await listing.objects(
+        bucket,
+        prefix=scope.prefix,
+        after=start.key,
+        inclusive=start.inclusive,
+        limit=limit,
+        file_dates=True,
+    )
+    page.entries = [entry for entry in page.entries if scope.shows(entry.key)]
+    if page.next and (bound := scope.first_from(page.next.key)) != page.next.key:
+        page.next = None if bound == END else ListMarker(bound, True)
+    return page
+
+
 async def read_stretch(
-    listing: Listing, clock: Clock, bucket: BucketId, view: View, start: ListMarker
+    listing: Listing, clock: Clock, bucket: BucketId, scope: Listable, view: View, start: ListMarker
 ) -> Stretch:
     """Read the folder from `start` until it ends or a limit is reached."""
     until_us = clock.monotonic_us() + READ_US_MAX
     best: list[Ranked] = []
     found = read = 0
+    if not start.inclusive:
+        view.search.continue_after(start.key[len(view.folder) :])
     while True:
-        page = await listing.objects(
-            bucket,
-            prefix=view.folder,
-            delimiter=b"" if view.search else b"/",
-            after=start.key,
-            inclusive=start.inclusive,
-            file_dates=True,
-        )
+        if view.search:
+            page = await shown_page(listing, bucket, scope, start)
+        else:
+            page = await listing.objects(
+                bucket,
+                prefix=view.folder,
+                delimiter=b"/",
+                after=start.key,
+                inclusive=start.inclusive,
+                file_dates=True,
+            )
         read += len(page.entries) + len(page.prefixes)
         for count, entry in enumerate(_ranked(view, page), 1):
             if entry[:2] > view.after:

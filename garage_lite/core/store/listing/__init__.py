@@ -2,5 +2,6 @@
 
 service     scans and seeks rows until a page is full
 pages       builds a page from sorted rows
+listable    the keys that a scan of all subfolders may show to a reader
 key_range   row key ranges, markers and common prefixes
 """

@@ -1,7 +1,8 @@
 """What an owner does with the versions of a bucket. Each call does a bounded amount of work and
 returns a position from which the caller can continue, so the node keeps no state.
 
-    scan       finds deleted objects, and measures the space of old versions
+    scan       reads pages of versions, and measures the space of old versions
+    deleted    finds deleted objects
     deletions  groups deleted objects into the rows of the bin
     recovery   makes an earlier version of one key current
     rename     gives a key and all its versions a new name; rename_plan decides, rename_copy stores

@@ -81,8 +81,6 @@ class Row(NamedTuple):
     files: int
     """The keys that stand for empty folders are not counted."""
     size: int
-    version_id: str
-    """The version that a restore brings back, if `path` is a file."""
 
 
 def joined(rows: Iterable[Row]) -> list[Row]:
@@ -103,7 +101,6 @@ def joined(rows: Iterable[Row]) -> list[Row]:
             _common_folder(before.path, row.path),
             before.files + row.files,
             before.size + row.size,
-            "",
         )
     return result
 

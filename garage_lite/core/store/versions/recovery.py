@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from itertools import takewhile
 
-from garage_lite.core.errors import CallerError, NotAllowedHere
+from garage_lite.core.errors import CallerError, NotAllowedHere, PreconditionFailed
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.store.copy import Copies, CopyRequest, CopySource
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import (
     RESTORED_FROM,
@@ -49,19 +50,34 @@ async def copy_to_current(
         await objects.set_attribute(bucket.id, key, copy.version_id, RESTORED_FROM, origin)
 
 
+def marker_removal(key: bytes, version_id: str) -> DeleteKey:
+    """Return the deletion of a delete marker. While versioning is suspended, a new file takes over
+    the id "null", and the deletion then fails with PreconditionFailed."""
+    is_reused = version_id == NULL_VERSION_ID
+    return DeleteKey(key, version_id, WriteCondition(if_none_match="*") if is_reused else None)
+
+
 async def undelete(listing: Listing, objects: Objects, bucket: Bucket, key: bytes) -> bool:
     """Remove the delete markers that hide the key's newest version. This needs no space.
 
-    Return False, and change nothing, if the key is not deleted or one page of its versions has
-    none with data.
+    Return False, and change nothing, if the key is not deleted or has no version with data.
     """
     page = await page_after(listing, bucket.id, START, key)
-    entries = [entry for entry in page.entries if entry.key == key]
-    markers = list(takewhile(lambda entry: entry.is_marker, entries))
-    if len(markers) in (0, len(entries)):
+    if not page.entries or page.entries[0].key != key or not page.entries[0].is_marker:
         return False
-    wanted = [DeleteKey(key, marker.version_id) for marker in markers]
-    for result in await objects.delete_many(bucket, wanted):
-        if isinstance(result, CallerError):
-            raise result
-    return True
+    last = page
+    while all(entry.key == key and entry.is_marker for entry in last.entries) and last.next:
+        last = await page_after(listing, bucket.id, last.next, key)
+    if not any(entry.key == key and not entry.is_marker for entry in last.entries):
+        return False
+    while True:
+        markers = list(takewhile(lambda entry: entry.key == key and entry.is_marker, page.entries))
+        wanted = [marker_removal(key, marker.version_id) for marker in markers]
+        for result in await objects.delete_many(bucket, wanted):
+            if isinstance(result, PreconditionFailed):
+                return False
+            if isinstance(result, CallerError):
+                raise result
+        if len(markers) < len(page.entries) or page.next is None:
+            return True
+        page = await page_after(listing, bucket.id, page.next, key)

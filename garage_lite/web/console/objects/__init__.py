@@ -5,6 +5,7 @@ and format, and leave the work and all access decisions to core/store/files/.
     request          bucket and key lookup, error reporting and streaming
     browse           listing folders and deleting objects
     thumbnails       storing and sending thumbnails
+    recycle_bin      the deleted files and folders
     sorted_listing   sorting and searching a whole folder
     move             copying, moving and renaming
     download         downloads and previews

@@ -11,9 +11,10 @@ from garage_lite.core.errors import CallerError
 from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.store.versions.scan import DeletedPosition
+from garage_lite.core.store.versions.deletions import Cause
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.recycle_bin import format_position, parse_position
 from garage_lite.web.console.objects.request import (
     key_from,
     object_handler,
@@ -44,16 +45,13 @@ async def list_deleted(ctx: RequestContext) -> web.StreamResponse:
     empty although it has a `next`."""
     files, query = await requested_files(ctx), ctx.request.query
     prefix = key_from(query["prefix"]) if query.get("prefix") else b""
-    marker, pending = parse_cursor(query.get("after"), "[0-9]{0,18}")
-    start = DeletedPosition(marker, int(pending) if pending else None)
-    matches = search.is_in if (search := Search(query.get("search", ""))) else None
-    found, at = await files.deleted(prefix, start, matches)
-    return as_json(
-        {
-            "objects": [_version_json(one.version) | {"deleted": one.deleted_ms} for one in found],
-            "next": at and format_cursor(at.marker, "" if at.deleted_ms is None else at.deleted_ms),
-        }
-    )
+    start, search = parse_position(query.get("after")), Search(query.get("search", ""))
+    found, at = await files.deleted(prefix, start, search)
+    objects = [
+        _version_json(version) | {"deleted": when.last_ms, "moved": when.cause is Cause.MOVE}
+        for when, version, _ in found
+    ]
+    return as_json({"objects": objects, "next": format_position(at)})
 
 
 def _version_json(entry: VersionEntry) -> dict[str, Any]:

@@ -64,6 +64,7 @@ DEFERRED_TEXTS: Final = (
     "emptying.",
     "exposure.",
     "factor.",
+    "finder.",
     "friends.",
     "generations.",
     "gone.",

@@ -5,6 +5,7 @@ import pytest
 from garage_lite.core.store.files import search
 from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.files.search import View, read_stretch
+from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.core.store.listing.service import Listing
 from tests.core.store.world import World
@@ -61,7 +62,12 @@ async def test_stretches_add_up_to_the_order_of_the_whole_folder(tmp_path, monke
             best, found, start = [], 0, ListMarker(b"", False)
             while start is not None:
                 stretch = await read_stretch(
-                    ShortPages(w.tables), w.clock, w.bucket.id, view, start
+                    ShortPages(w.tables),
+                    w.clock,
+                    w.bucket.id,
+                    Listable(b"f/", [], bool),
+                    view,
+                    start,
                 )
                 assert len(stretch.entries) <= 5 and stretch.read <= 8
                 best = sorted(best + stretch.entries)[:5]

@@ -14,6 +14,7 @@ import { quotaText } from "./accounts/grants.js";
 import { AccountQuota } from "./bucket/quotas.js";
 import { Bucket } from "./bucket/bucket.js";
 import { nameOf } from "./bucket/name.js";
+import { SearchAll } from "./bucket/search-all.js";
 import { StateTags } from "./bucket/state.js";
 import { TransferPage } from "./transfer/page.js";
 
@@ -23,10 +24,10 @@ export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && user.administrator) return html`<${TransferPage} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`
-    : html`<${Buckets} />`;
+    : html`<${Buckets} query=${query} />`;
 }
 
-function Buckets() {
+function Buckets({ query }) {
   const result = useQuery(() => read("ListBucketsInfo"), [], SECONDS);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
@@ -42,7 +43,7 @@ function Buckets() {
       ${user.administrator && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) =>
       buckets.length
-        ? html`<${Table} buckets=${buckets} />`
+        ? html`<${SearchAll} buckets=${buckets} query=${query}><${Table} buckets=${buckets} /><//>`
         : html`<div class="card empty"><h2>${t("buckets.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
     ${!user.administrator && own.quota !== null && html`<p class="soft">${quotaText(own)}</p>`}
     ${creating && html`<${Create} close=${() => setCreating(false)} done=${setMade} />`}

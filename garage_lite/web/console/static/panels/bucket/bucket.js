@@ -26,6 +26,11 @@ const tabsOf = (member) =>
     ? ["files", member.website && "website", member.owner && "settings"].filter(Boolean)
     : Object.keys(TABS);
 
+/** Above a member's folders, the bin shows what was deleted from all of them. */
+const hasBin = (bucket, at) =>
+  seesVersions(bucket, at) ||
+  bucket.member.folders.some(({ folder, versions }) => versions && folder.startsWith(at));
+
 export function Bucket({ id, tab, query }) {
   const result = useQuery(() => read("GetBucketInfo", { id }), [id], 30);
   const tabs = tabsOf(result.data?.member);
@@ -43,7 +48,7 @@ export function Bucket({ id, tab, query }) {
         ${
           bucket.versioning &&
           view === "files" &&
-          seesVersions(bucket, query.get("at") ?? "") &&
+          hasBin(bucket, query.get("at") ?? "") &&
           html`<a class="button small" href=${to("buckets", id, "deleted", { at: query.get("at") })}>
           <${Icon} name="trash" />${t("versions.deleted")}</a>`
         }</div>

@@ -18,7 +18,7 @@ import { Toolbar, useViewOptions } from "./browser/toolbar.js";
 
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
-  const options = useViewOptions();
+  const options = useViewOptions(query.get("search") ?? "");
   const { order, setOrder, view } = options;
   const search = options.typed.trim();
   const folder = useFolder(bucket.id, at, { search, ...order });
@@ -28,7 +28,7 @@ export function Tab({ bucket, query, reload }) {
   const [packing, setPacking] = useState(false);
   useBackToClose(dialog.name, () => setDialog({}));
   useLayoutEffect(() => {
-    options.setTyped("");
+    options.setTyped(query.get("search") ?? "");
     setDialog({});
   }, [at]);
   const renew = () => {

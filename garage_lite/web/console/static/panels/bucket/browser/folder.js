@@ -21,20 +21,24 @@ const byRank = (a, b) => (a.rank < b.rank ? -1 : a.rank > b.rank ? 1 : 0);
  * Read the folder once for the entries that follow `earlier`. `report` gets each partial result.
  * A result is {entries, total, read, stopped}, where `total` also counts entries that were not kept.
  */
-async function readOnce(path, query, earlier, keysMax, signal, report) {
+async function readOnce({ path, query, join }, earlier, keysMax, signal, report) {
   const last = earlier.at(-1);
-  const after = last && { afterRank: last.rank, afterName: last.key.slice(query.folder.length) };
-  const result = { entries: earlier, total: earlier.length, read: 0, stopped: false };
-  let best = [];
+  const after = last && { afterRank: last.rank };
+  if (last && !join) after.afterName = last.key.slice(query.folder.length);
+  const result = { read: 0 };
+  let [best, parts, found] = [[], [], 0];
   let from;
   do {
     const stretch = await request(path, { query: { ...query, ...after, from }, signal });
-    // A search finds a folder again in each stretch that it spans.
+    // A search can find a folder again after a subfolder that it skipped.
     const known = new Set(best.map(({ key }) => key));
     const fresh = stretch.entries.filter(({ key }) => !known.has(key));
     best = [...best, ...fresh].sort(byRank).slice(0, stretch.limit); // stable: ties stay in key order
-    result.entries = [...earlier, ...best];
-    result.total += stretch.found - (stretch.entries.length - fresh.length);
+    parts = join?.(parts, stretch) ?? [];
+    const joined = parts.filter(({ rank }) => !last || rank > last.rank);
+    found += stretch.found - (stretch.entries.length - fresh.length);
+    result.entries = [...earlier, ...[...best, ...joined].sort(byRank).slice(0, stretch.limit)];
+    result.total = earlier.length + found + joined.length;
     result.read += stretch.read;
     from = stretch.next;
     result.stopped = Boolean(from) && result.read >= keysMax;
@@ -43,18 +47,31 @@ async function readOnce(path, query, earlier, keysMax, signal, report) {
   return result;
 }
 
+/** List a folder, or search it and its subfolders. Returns what `useRanked` does. */
+export function useFolder(bucket, folder, { search = "", sort = "name", descending = false } = {}) {
+  const query = {
+    folder,
+    sort,
+    search: search || undefined,
+    descending: descending ? 1 : undefined,
+  };
+  const limits = search ? { keysMax: SEARCH_KEYS, delayMs: TYPING_MS } : {};
+  return useRanked({ path: `/api/objects/${bucket}/sorted`, query, ...limits });
+}
+
 /**
- * List a folder, or search it and its subfolders.
+ * Load the entries of `source`: {path, query, keysMax, delayMs, join}. If an entry can span several
+ * stretches, `join(parts, stretch)` returns all such entries so far.
  *
  * Returns {entries, total, read, reading, stopped, error, hasMore, more, searchFurther, reload}.
  * While `reading` is set, the entries are only the first of those that were read so far.
  */
-export function useFolder(bucket, folder, { search = "", sort = "name", descending = false } = {}) {
-  const view = JSON.stringify([bucket, folder, search, sort, descending]);
+export function useRanked(source) {
+  const view = JSON.stringify(source);
   const [state, setState] = useState({});
   const running = useRef(null);
   const now =
-    state.view === view ? state : { view, shown: PAGE, keysMax: search ? SEARCH_KEYS : Infinity };
+    state.view === view ? state : { view, shown: PAGE, keysMax: source.keysMax ?? Infinity };
   const latest = useRef(now);
   latest.current = now;
 
@@ -66,24 +83,10 @@ export function useFolder(bucket, folder, { search = "", sort = "name", descendi
     const update = (values) => signal.aborted || setState((before) => ({ ...before, ...values }));
     // A list that is being reloaded stays on the page until the new one is complete.
     const report = (partial) => update(start.entries ? { read: partial.read } : partial);
-    const query = {
-      folder,
-      sort,
-      search: search || undefined,
-      descending: descending ? 1 : undefined,
-    };
     setState({ ...start, read: 0 });
     try {
       let result = { entries: earlier };
-      do
-        result = await readOnce(
-          `/api/objects/${bucket}/sorted`,
-          query,
-          result.entries,
-          start.keysMax,
-          signal,
-          report,
-        );
+      do result = await readOnce(source, result.entries, start.keysMax, signal, report);
       while (result.entries.length < Math.min(start.shown, result.total));
       update({ ...result, reading: false });
     } catch (error) {
@@ -94,7 +97,7 @@ export function useFolder(bucket, folder, { search = "", sort = "name", descendi
   const loadLatest = useRef(load);
   loadLatest.current = load;
   useEffect(() => {
-    const timer = setTimeout(() => loadLatest.current([]), search ? TYPING_MS : 0);
+    const timer = setTimeout(() => loadLatest.current([]), source.delayMs ?? 0);
     return () => {
       clearTimeout(timer);
       running.current?.abort();

@@ -81,7 +81,7 @@ export function useSelection({ entries = [], total = 0, reading, stopped }, scop
 }
 
 /** The check box of one entry. Shift with a click, the space bar or an arrow key selects a range. */
-export function EntryBox({ selection, entry, name }) {
+export function EntryBox({ selection, entry, name, disabled }) {
   const pressed = (event) => {
     if (!event.shiftKey) return;
     const step = STEPS[event.key];
@@ -93,7 +93,8 @@ export function EntryBox({ selection, entry, name }) {
     }
   };
   return html`<input type="checkbox" class="box" data-entry-box aria-label=${t("files.choose", { name })}
-    checked=${selection.has(entry.key)} onClick=${(event) => selection.toggle(entry.key, event.shiftKey)}
+    disabled=${disabled} checked=${selection.has(entry.key)}
+    onClick=${(event) => selection.toggle(entry.key, event.shiftKey)}
     onKeyDown=${pressed} onKeyUp=${(event) => event.shiftKey && event.key === " " && event.preventDefault()} />`;
 }
 

@@ -25,8 +25,8 @@ function useStored(key, choices, nameOfChoice = String) {
 }
 
 /** Return the typed search, the sort order and the view, with their setters. */
-export function useViewOptions() {
-  const [typed, setTyped] = useState("");
+export function useViewOptions(search) {
+  const [typed, setTyped] = useState(search);
   const [order, setOrder] = useStored("files order", ORDERS, orderName);
   const [view, setView] = useStored("files view", VIEWS);
   return { typed, setTyped, order, setOrder, view, setView };

@@ -1,0 +1,76 @@
+"""Lists the bin of a folder, one stretch at a time. The browser merges the stretches."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from aiohttp import web
+
+from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
+from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.store.versions.deleted import DeletedPosition
+from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion
+from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.objects.request import folder_from, object_handler, requested_files
+from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
+
+
+def parse_position(text: str | None) -> DeletedPosition:
+    """Invert `format_position`. Raises AdminError."""
+    marker, pending = parse_cursor(text, f"(?:{DELETION_PATTERN})?")
+    return DeletedPosition(marker, Deletion.parse(pending) if pending else None)
+
+
+def format_position(at: DeletedPosition | None) -> str | None:
+    return None if at is None else format_cursor(at.marker, at.deletion.text if at.deletion else "")
+
+
+async def list_bin(ctx: RequestContext) -> web.StreamResponse:
+    """Return the first rows of one stretch of the bin of `folder`.
+
+    `search` filters by path, and `deletion` by the deletion of a row. `from` is the `next` token of
+    the previous stretch. `afterRank` skips the whole rows up to that one.
+    """
+    files, query = await requested_files(ctx), ctx.request.query
+    within = Deletion.parse(query["deletion"]) if query.get("deletion") else None
+    view = BinView(folder_from(query.get("folder", "")), Search(query.get("search", "")), within)
+    try:
+        after_rank = bytes.fromhex(query.get("afterRank", ""))
+    except ValueError as error:
+        raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
+    stretch = await files.bin(view, after_rank, parse_position(query.get("from")))
+    return as_json(
+        {
+            "entries": [_as_json(each) for each in stretch.rows],
+            "limit": ROWS_MAX,
+            "found": stretch.found,
+            "parts": [_part_json(each) for each in stretch.parts],
+            "unfinished": stretch.unfinished and stretch.unfinished.decode("utf-8", "replace"),
+            "read": stretch.read,
+            "next": format_position(stretch.next),
+        }
+    )
+
+
+def _as_json(ranked: RankedRow) -> dict[str, Any]:
+    deletion, path, files, size = ranked.row
+    return {
+        "key": f"{deletion.text} {path.decode('utf-8', 'replace')}",
+        "cause": deletion.cause,
+        "first": deletion.first_ms,
+        "last": deletion.last_ms,
+        "files": files,
+        "size": size,
+        "rank": ranked.rank.hex(),
+    }
+
+
+def _part_json(ranked: RankedRow) -> dict[str, Any]:
+    name, cause = ranked.name.decode("utf-8", "replace"), ranked.row.deletion.cause
+    return _as_json(ranked) | {"name": name, "pauseMax": cause.pause_ms_max}
+
+
+ROUTES: Final = (
+    Route("GET", "/api/objects/{bucket}/bin", object_handler(list_bin), AccessLevel.MEMBER),
+)
