@@ -151,7 +151,12 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     assert info["websiteConfig"]["errorDocument"] == "404.html"
     assert info["websiteCacheSeconds"] == 10
     assert info["globalAliases"] == ["my-site", "www.example.org"]
-    assert info["keys"][0]["permissions"] == {"read": True, "write": True, "owner": True}
+    assert info["keys"][0]["permissions"] == {
+        "read": True,
+        "write": True,
+        "owner": True,
+        "permanentDelete": False,
+    }
     assert info["corsRules"][0]["AllowedOrigin"] == ["*"]
     assert info["lifecycleRules"][0]["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
     page.get_by_role("link", name="General", exact=True).click()

@@ -138,7 +138,7 @@ def add_a_person(page):
     press(page, "Done")
     press(page, "Give access")
     page.get_by_label("Bucket", exact=True).select_option(label="family")
-    fill(page, "Folder", "anna")
+    fill(page, "New subfolder (optional)", "anna")
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_have_count(0)
     expect(page.get_by_text("family/anna")).to_be_visible()

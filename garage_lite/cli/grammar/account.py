@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from garage_lite.cli.grammar.arguments import POLICY_CHANGE, YES
+from garage_lite.cli.grammar.arguments import KEEP_VERSIONS, POLICY_CHANGE, YES
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
 _NAME: Final = Positional("NAME", "The account's name")
@@ -27,10 +27,17 @@ COMMANDS: Final = (
         _NAME,
         _ADMIN,
         _QUOTA,
+        value_option("--space", "BUCKET", "Create its private bucket, with --quota as the limit"),
+        KEEP_VERSIONS,
         run="remote.account:create",
     ),
     command(
-        "account allow", "Give an account rights", *_RIGHTS, _QUOTA, run="remote.account:allow"
+        "account allow",
+        "Give an account rights",
+        *_RIGHTS,
+        _QUOTA,
+        KEEP_VERSIONS,
+        run="remote.account:allow",
     ),
     command("account deny", "Take rights from an account", *_RIGHTS, run="remote.account:deny"),
     command(

@@ -4,6 +4,7 @@ from typing import Final
 
 from garage_lite.cli.shell.command import Positional, flag, value_option
 
+KEEP_VERSIONS: Final = flag("--keep-versions", "Don't allow deleting versions permanently")
 YES: Final = flag("--yes", "Confirm the operation")
 EXPIRES_IN: Final = value_option("--expires-in", "DURATION", "Valid for this long, for example 90d")
 NEVER_EXPIRES: Final = flag("--never-expires", "Never expire")

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from garage_lite.cli.grammar.arguments import BUCKET, YES
+from garage_lite.cli.grammar.arguments import BUCKET, KEEP_VERSIONS, YES
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
 _LOCAL: Final = value_option("--local", "KEY", "Use a local alias of this access key", kind="key")
@@ -67,6 +67,7 @@ COMMANDS: Final = (
         "Grant a key permissions on a bucket",
         BUCKET,
         *_PERMISSIONS,
+        KEEP_VERSIONS,
         run="remote.bucket:allow",
     ),
     command(

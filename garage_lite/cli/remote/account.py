@@ -37,6 +37,10 @@ async def info(context: Context, api: Api) -> None:
 
 async def create(context: Context, api: Api) -> None:
     fields = {"administrator": context.values["admin"], **_quota(context)}
+    if (alias := context.values["space"]) is not None:
+        fields |= {"createBucket": False, "space": {"globalAlias": alias, **_keeping(context)}}
+    elif _keeping(context):
+        raise CommandFailed("--keep-versions needs --space.")
     _print(await _call(context, api, "CreateAccount", **fields))
 
 
@@ -47,7 +51,26 @@ async def allow(context: Context, api: Api) -> None:
     levels = [level for level in _LEVELS if values[level]]
     if values["path"] is not None and not levels:
         raise CommandFailed("Give --read, --write or --owner.")
-    await _change(context, api, settings, levels[-1:], enabled=True)
+    if _keeping(context) and not values["write"]:
+        raise CommandFailed("--keep-versions needs --write.")
+    account = await _change(context, api, settings, levels[-1:], enabled=True)
+    for grant in account["grants"] if levels else ():
+        if any(_overrides(other, grant) for other in account["grants"]):
+            print(
+                f"Warning: {_access(grant)} on {printable(_place(grant))} has no effect, because"
+                " the account can do more in a folder above or in the whole bucket.",
+                file=sys.stderr,
+            )
+
+
+def _overrides(wider: dict[str, Any], grant: dict[str, Any]) -> bool:
+    def rank(each: dict[str, Any]) -> tuple[int, bool]:
+        return _LEVELS.index(each["access"]), each.get("permanentDelete", True)
+
+    is_inside = grant["bucketId"] == wider["bucketId"] and grant["folder"].startswith(
+        wider["folder"]
+    )
+    return is_inside and rank(wider) > rank(grant)
 
 
 async def deny(context: Context, api: Api) -> None:
@@ -72,6 +95,7 @@ async def _change(
     if path is not None:
         name, _, folder = path.removeprefix("s3://").lstrip("/").partition("/")
         fields = {"bucketId": (await api.find_bucket(name))["id"], "folder": folder}
+        fields |= _keeping(context)
         operation = "AllowBucketAccount" if enabled else "DenyBucketAccount"
         account = await _call(context, api, operation, access=next(iter(level), None), **fields)
     elif level:
@@ -156,6 +180,14 @@ async def _call(context: Context, api: Api, operation: str, **fields: Any) -> An
     return await api.call(operation, {"name": context.values["name"], **fields})
 
 
+def _keeping(context: Context) -> dict[str, Any]:
+    return {"permanentDelete": False} if context.values.get("keep_versions") else {}
+
+
+def _access(grant: dict[str, Any]) -> str:
+    return str(grant["access"]) + ("" if grant.get("permanentDelete", True) else ",keep-versions")
+
+
 def _quota(context: Context) -> dict[str, Any]:
     if (text := context.values["quota"]) is None:
         return {}
@@ -193,7 +225,7 @@ def _print(account: dict[str, Any]) -> None:
         used = "unknown" if account["usedBytes"] is None else format_size(account["usedBytes"])
         rows.append(("Quota:", f"{format_size(account['quota'])} (used: {used})"))
     print_table(rows)
-    rows = [(each["access"], _place(each)) for each in account["grants"]]
+    rows = [(_access(each), _place(each)) for each in account["grants"]]
     print_section("BUCKETS AND FOLDERS", ("Access", "Path"), rows)
     rows = [(each["accessKeyId"], each["name"]) for each in account["keys"]]
     print_section("ACCESS KEYS", ("ID", "Name"), rows)

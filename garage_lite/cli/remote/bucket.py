@@ -372,11 +372,15 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
     values = context.values
     bucket = await api.find_bucket(values["bucket"])
     key = await find_key(api, values["key"])
-    body = {
+    body: dict[str, Any] = {
         "bucketId": bucket["id"],
         "accessKeyId": key["accessKeyId"],
         "permissions": {name: values[name] for name in ("read", "write", "owner")},
     }
+    if values.get("keep_versions"):
+        if not values["write"] or values["owner"]:
+            raise CommandFailed("--keep-versions needs --write, and can't limit an owner.")
+        body["permissions"]["permanentDelete"] = False
     bucket = await api.call(operation, body)
     print_bucket(bucket)
     presets = bucket.get("presetKeys", [])

@@ -101,8 +101,10 @@ def age(seconds: float, suffix: str = " ago") -> str:
 
 
 def format_permissions(permissions: dict[str, Any]) -> str:
-    """Format the read, write and owner permissions as `RWO`, with a space for each missing one."""
-    letters = (("read", "R"), ("write", "W"), ("owner", "O"))
+    """Format the read, write and owner permissions as `RWO`, with a space for each missing one.
+    `w` is writing without deleting versions permanently."""
+    write = "W" if permissions.get("permanentDelete", True) else "w"
+    letters = (("read", "R"), ("write", write), ("owner", "O"))
     return "".join(letter if permissions.get(name) else " " for name, letter in letters)
 
 

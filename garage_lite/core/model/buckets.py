@@ -41,6 +41,9 @@ class Permission(IntFlag):
     WRITE = 2
     OWNER = 4
     ALL = 7
+    EDIT = 8
+    """WRITE, apart from deleting versions permanently. A key has at most one of the two. Older
+    nodes ignore it, so it needs Feature.EXTENDED_GRANTS."""
 
 
 class Versioning(IntEnum):

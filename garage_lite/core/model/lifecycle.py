@@ -61,6 +61,18 @@ class LifecycleDocument(TypedDict):
     rules: list[LifecycleRule]
 
 
+KEPT_DAYS: Final = 30
+"""How long a bucket with a bin keeps deleted and replaced files."""
+
+
+def bin_document() -> LifecycleDocument:
+    """Return the rules that a versioned bucket gets from the console."""
+    rule = LifecycleRule(
+        id="expire-old-versions", enabled=True, noncurrent_days=KEPT_DAYS, expired_marker=True
+    )
+    return build_document([rule])
+
+
 # --- validation
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.errors import (
+    CallerError,
     InvalidArgument,
     NoSuchAccount,
     NotAllowedHere,
@@ -20,7 +21,9 @@ from garage_lite.core.errors import (
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import ACCOUNTS_MAX
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, Level, folded, valid_name
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.access_keys import AccessKeys
+from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.account_rows import (
     account_row,
     account_update,
@@ -84,21 +87,53 @@ class Accounts:
         self._require_quorum()
 
         def edit(view: View, stamp: int) -> list[Update]:
-            old = account_row(view, folded(name))
-            if old is not None and not old.deleted:
-                raise InvalidArgument(
-                    coded("account.exists", "An account named {name} exists.", name=old.name)
-                )
-            if len(self._catalog.accounts()) >= ACCOUNTS_MAX:
-                raise InvalidArgument(
-                    coded("account.too_many", "A cluster can have {n} accounts.", n=ACCOUNTS_MAX)
-                )
-            created_us = stamp if old is None else max(stamp, old.created_us + 1)
-            made[:] = [Account(name, created_us).with_settings(stamp, **settings)]
+            made[:] = [self._new(view, name, settings, stamp)]
             return [account_update(made[0])]
 
         await write_edit(self._tables, edit)
         return made[0]
+
+    async def create_with_space(
+        self, name: str, buckets: Buckets, alias: str, level: Level, **settings: Any
+    ) -> Account:
+        """Create an account and, in the same write, a bucket with a bin that counts against its
+        quota. Raises the errors of `create` and of `Buckets.create`, and then creates neither."""
+        name, tried = valid_name(name), set[str]()
+        needed = Feature.EXTENDED_GRANTS if level is Level.EDIT else Feature.ACCOUNTS
+        self._features.require_storable(needed)
+        self._require_quorum()
+
+        def own_row(view: View) -> Account | None:
+            """The bucket is deleted and created again if another node claims its host at the same
+            moment. The account is stored by then."""
+            row = account_row(view, folded(name))
+            return row if row is not None and row.id in tried and not row.deleted else None
+
+        def owner(view: View, stamp: int) -> tuple[Account, Level]:
+            account = own_row(view) or self._new(view, name, settings, stamp)
+            tried.add(account.id)
+            return account, level
+
+        try:
+            await buckets.create(global_alias=alias, account=owner, by_member=True, with_bin=True)
+        except CallerError:
+            if (left := own_row(self._tables.latest())) is not None:
+                await self.delete(left)
+            raise
+        return self.find(name)
+
+    def _new(self, view: View, name: str, settings: dict[str, Any], stamp: int) -> Account:
+        old = account_row(view, folded(name))
+        if old is not None and not old.deleted:
+            raise InvalidArgument(
+                coded("account.exists", "An account named {name} exists.", name=old.name)
+            )
+        if len(self._catalog.accounts()) >= ACCOUNTS_MAX:
+            raise InvalidArgument(
+                coded("account.too_many", "A cluster can have {n} accounts.", n=ACCOUNTS_MAX)
+            )
+        created_us = stamp if old is None else max(stamp, old.created_us + 1)
+        return Account(name, created_us).with_settings(stamp, **settings)
 
     async def change(
         self,
@@ -213,14 +248,24 @@ class Accounts:
         return await self.change(account, lambda now, us: now.with_settings(us, **settings))
 
     async def allow(self, account: Account, bucket: BucketId, folder: str, level: Level) -> Account:
-        """Set the account's level in a bucket or folder. Raises InvalidArgument."""
+        """Set the account's level in a bucket or folder. Setting it again changes nothing.
+
+        Raises InvalidArgument if the account would not have exactly that level there, or would gain
+        and lose nothing.
+        """
         if folder and level is Level.OWNER:
             raise InvalidArgument(
                 coded("account.folder_owner", "Only a whole bucket can have an owner.")
             )
-        return await self.change(
-            account, lambda now, us: with_grant(now, bucket, folder, level, us)
-        )
+
+        def change(now: Account, stamp: int) -> Account:
+            if now.level(bucket, folder) is level:
+                return now
+            changed = with_grant(now, bucket, folder, level, stamp)
+            _require_effect(now, changed, self._catalog.bucket_by_id(bucket), folder)
+            return changed
+
+        return await self.change(account, change)
 
     async def deny(
         self, account: Account, bucket: BucketId, folder: str, level: Level, *, exact: bool = False
@@ -290,6 +335,41 @@ class Accounts:
             return changed.with_logins_ended() if settings.get("second_factor") else changed
 
         return await self.change(account, change)
+
+
+def _require_effect(before: Account, after: Account, bucket: Bucket, folder: str) -> None:
+    name, above = after.name, after.grant_above(bucket.id, folder)
+    had, level = before.level(bucket.id, folder), after.level(bucket.id, folder)
+    if after.is_admin:
+        raise InvalidArgument(
+            coded(
+                "account.grant_to_admin",
+                "{name} is an administrator, and can already use every bucket.",
+                name=name,
+            )
+        )
+    if above is not None and above.level.includes(level):
+        alias = next((each for each, _ in bucket.aliases.items()), bucket.id.hex()[:16])
+        place = f"{alias}/{above.folder}".removesuffix("/")
+        if above.level is not level:
+            raise InvalidArgument(
+                coded(
+                    "account.grant_below_wider",
+                    "{name} can do more in all of {place}, and a folder inside can't limit that."
+                    " Lower that access first.",
+                    name=name,
+                    place=place,
+                )
+            )
+        if above.level.includes(had):
+            raise InvalidArgument(
+                coded(
+                    "account.grant_covered",
+                    "{name} already has this access through {place}.",
+                    name=name,
+                    place=place,
+                )
+            )
 
 
 def _administers(account: Account | None) -> bool:

@@ -19,6 +19,7 @@ from typing import Any, Final
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import (
     AccessDenied,
     AliasTaken,
@@ -34,10 +35,12 @@ from garage_lite.core.errors import (
     UploadsInProgress,
 )
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
+from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import IGNORE_LEADING_SLASH
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.host_names import Claim
+from garage_lite.core.model.lifecycle import bin_document
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     default_retention,
@@ -69,7 +72,7 @@ from garage_lite.core.store.bucket_settings import (
     stored_register,
     with_stored,
 )
-from garage_lite.core.store.catalog.account_rows import creation_by
+from garage_lite.core.store.catalog.account_rows import creation_by, stored_account
 from garage_lite.core.store.catalog.bucket_deletion import FencedScan, close_for_deletion
 from garage_lite.core.store.catalog.bucket_rows import (
     alias_update,
@@ -97,6 +100,7 @@ from garage_lite.core.store.k2v.index import has_local_items
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.quotas import read_counters
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.wire.features import Feature
 
 HoldsItems = Callable[[BucketId, Sequence[Update]], Awaitable[bool]]
 """Callback that returns whether a bucket holds data other than objects. The given rows are pushed
@@ -124,6 +128,10 @@ class LocalAlias:
     name: str
     permissions: Permission = Permission.NONE
     """The key's permissions on the bucket that is created under this alias."""
+
+
+Owner = Callable[[View, int], tuple[Account, Level]]
+"""Returns an account that is stored in the same write as its new bucket, and its level there."""
 
 
 class Buckets:
@@ -193,11 +201,13 @@ class Buckets:
         global_alias: str | None = None,
         local_alias: LocalAlias | None = None,
         object_lock: bool = False,
-        account: str = "",
+        account: str | Owner = "",
         by_member: bool = False,
+        with_bin: bool = False,
     ) -> BucketId:
         """Create a bucket for an operator, with or without aliases. The account with the id
-        `account` becomes its owner, and it counts against that account's quota.
+        `account` becomes its owner, and it counts against that account's quota. With
+        `with_bin`, it has versioning and keeps old versions for KEPT_DAYS.
 
         With `object_lock`, the bucket has the lock from the start, which unlike `set_object_lock`
         works while a node is down. Raises InvalidName, BucketAlreadyExists or NotAllowedHere.
@@ -205,9 +215,11 @@ class Buckets:
         for name in (global_alias, local_alias.name if local_alias else None):
             if name is not None:
                 check_bucket_name(name, allow_punycode=self._allow_punycode)
+        if local_alias is not None and Permission.EDIT in local_alias.permissions:
+            self.features.require_storable(Feature.EXTENDED_GRANTS)
 
         def edit(new: Bucket, view: View, stamp: int) -> list[Update]:
-            bucket, updates = new, []
+            bucket, updates = _with_bin(new) if with_bin else new, []
             if global_alias is not None:
                 if global_target(view, global_alias) is not None:
                     raise BucketAlreadyExists
@@ -221,8 +233,12 @@ class Buckets:
                 if local_alias.permissions:
                     bucket = with_permissions(bucket, key, local_alias.permissions, stamp)
                 updates.append(local_alias_update(key, local_alias.name, new.id, stamp))
+            if callable(account):
+                owner, level = account(view, stamp)
+                return [*creation_by(view, owner, bucket, level, stamp), *updates]
             if account:
-                return [*creation_by(view, account, bucket, stamp), *updates]
+                owner = stored_account(view, account)
+                return [*creation_by(view, owner, bucket, Level.OWNER, stamp), *updates]
             return [bucket_update(bucket), *updates]
 
         # A local alias shadows a global alias of the same name, which other nodes may already know.
@@ -454,11 +470,13 @@ class Buckets:
     # --- permissions and settings
 
     async def allow(self, bucket_id: BucketId, access_key_id: str, rights: Permission) -> None:
-        """Grant a key permissions on the bucket."""
+        """Grant a key permissions on the bucket. WRITE and EDIT replace each other."""
+        if Permission.EDIT in rights:
+            self.features.require_storable(Feature.EXTENDED_GRANTS)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
-            wanted = bucket.permissions_of(key.id) | rights
+            wanted = _without(bucket.permissions_of(key.id), rights) | rights
             return [bucket_update(with_permissions(bucket, key, wanted, stamp))]
 
         await write_edit(self._tables, edit)
@@ -468,7 +486,7 @@ class Buckets:
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)
-            wanted = bucket.permissions_of(key.id) & ~rights
+            wanted = _without(bucket.permissions_of(key.id), rights)
             return [bucket_update(with_permissions(bucket, key, wanted, stamp))]
 
         await write_edit(self._tables, edit)
@@ -637,6 +655,16 @@ class Buckets:
                 upload = Upload.decode(value)
                 if upload.state <= UploadState.FENCED:
                     yield key, upload
+
+
+def _with_bin(new: Bucket) -> Bucket:
+    versioning = new.versioning.merge(Lww(1, int(Versioning.ENABLED)))
+    return replace(new, versioning=versioning, lifecycle=Lww(1, bin_document()))
+
+
+def _without(held: Permission, rights: Permission) -> Permission:
+    writes = Permission.WRITE | Permission.EDIT
+    return held & ~(rights | writes if rights & writes else rights)
 
 
 def _alias_count(bucket: Bucket) -> int:

@@ -134,7 +134,7 @@ def bucket_record(bucket: BucketFacts, source: str, all_versions: bool, now_ms: 
 
 
 def _settings(bucket: Bucket) -> Record:
-    rights = (Permission.READ, Permission.WRITE, Permission.OWNER)
+    rights = (Permission.READ, Permission.WRITE, Permission.OWNER, Permission.EDIT)
     return {
         "created": format_date(bucket.created_ms),
         "globalAliases": [name for name, _ in bucket.aliases.items()],

@@ -19,6 +19,7 @@ PERSONAL = """
     GET:/api/session GET:/api/sessions DELETE:/api/sessions/{id} POST:/api/password
     GET:/api/second-factor POST:/api/second-factor DELETE:/api/second-factor
     GET:/api/endpoints GET:/api/endpoints/sites GET:/api/endpoints/applications
+    POST:/api/objects/{bucket}/folders/find
     GET:/api/links DELETE:/api/links/{link}
 """
 READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
@@ -123,6 +124,34 @@ def test_the_top_of_a_bucket_shows_only_the_members_folders(home):
         (shown,) = ann.ask("GET", f"/v2/{operation}")
         assert shown["globalAliases"] == ["family"] and "bytes" not in shown
     assert ann.call("GET", "/v2/GetBucketInfo", id=home.hidden).status == 403
+
+
+def test_a_typed_name_finds_only_the_members_folders(home):
+    body = {"paths": ["family/ann ", "anne", "anne "], "typed": True}
+    found = home.ann.ask("POST", f"{home.files}/folders/find", body)["folders"]
+    assert [tuple(each.values()) for each in found] == [("ann/", True), *[("anne/", False)] * 2]
+    assert home.ann.call("POST", f"/api/objects/{home.hidden}/folders/find", body).status == 403
+
+
+def test_a_limited_writer_renames_and_restores_but_deletes_no_version(home, node):
+    space = {"globalAlias": "cleos", "permanentDelete": False}
+    cleo = new_member(node, "cleo", createBucket=True, quota=100, space=space)
+    (bucket,) = cleo.ask("GET", "/v2/ListBuckets")
+    assert not bucket["member"]["folders"][0]["deleteVersions"]
+    files = f"/api/objects/{bucket['id']}"
+    cleo.ask("PUT", f"{files}/content", b"x", key="a")
+    assert cleo.ask("POST", f"{files}/move", {"items": [{"from": "a", "to": "b"}]})["files"] == 1
+    cleo.ask("POST", f"{files}/delete", {"keys": ["b"]})
+    last = cleo.ask("GET", f"{files}/versions", key="b")["versions"][-1]
+    version = {"key": "b", "version": last["version"]}
+    assert cleo.call("POST", f"{files}/versions/delete", version).status == 403
+    for name, fields in (("EmptyBucket", {}), ("SetBucketVersioning", {"enabled": False})):
+        assert cleo.call("POST", f"/v2/{name}", {"bucketId": bucket["id"], **fields}).status == 403
+    assert cleo.ask("POST", f"{files}/deleted/restore", version) == {"restored": True}
+    own = cleo.ask("POST", "/v2/CreateBucket", {"globalAlias": "cleos-own"})
+    assert own["versioning"] == "Enabled" and len(own["lifecycleRules"]) == 1
+    key = cleo.ask("POST", "/v2/CreateKey", {"permanentDelete": False})
+    assert "s3:DeleteObjectVersion" in key["policy"] and len(key["identityBuckets"]) == 2
 
 
 def test_a_bucket_operation_works_only_on_the_members_own(home):

@@ -9,7 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from garage_lite.core.model.access.actions import FOR_READERS, FOR_WRITERS, GET_OBJECT, LIST_BUCKET
+from garage_lite.core.model.access.actions import (
+    DELETE_VERSION,
+    FOR_READERS,
+    FOR_WRITERS,
+    GET_OBJECT,
+    LIST_BUCKET,
+)
 from garage_lite.core.model.access.facts import OperationFacts
 from garage_lite.core.model.access.implied import Need, Rule, versioned
 from garage_lite.core.model.access.settings import (
@@ -21,10 +27,11 @@ from garage_lite.core.model.access.settings import (
     is_restricted,
 )
 from garage_lite.core.model.access.statements import Policy
-from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 
 _READ, _WRITE, _OWNER = int(Permission.READ), int(Permission.WRITE), int(Permission.OWNER)
 """Plain integers, because combining flags costs more than the rest of a check."""
+_EDIT: Final = int(Permission.EDIT)
 NEEDED_WITH_ACLS: Final = {
     **dict.fromkeys(["s3:GetObjectAcl", "s3:GetObjectVersionAcl"], _READ),
     **dict.fromkeys(["s3:PutObjectAcl", "s3:PutObjectVersionAcl"], _READ | _WRITE),
@@ -44,6 +51,8 @@ def needed_permission(action: str) -> Permission:
 def is_granted(bucket: Bucket, key_id: str, action: str) -> bool:
     """Return whether a key's permissions or the bucket's ACL allow an action, policy aside."""
     bits = bucket.keys.get(key_id) or 0
+    if bits & _EDIT and (action != DELETE_VERSION or bucket.versioning.value == Versioning.OFF):
+        bits |= _WRITE  # Without versioning, naming the version deletes no more than naming none.
     if bits & _NEEDED.get(action, _OWNER):
         return True
     if action in NEEDED_WITH_ACLS:

@@ -39,12 +39,7 @@ _ADD: Final = (
     "s3:AbortMultipartUpload",
     "s3:ListMultipartUploadParts",
 )
-_WRITE: Final = (
-    *_ADD,
-    "s3:DeleteObjectVersion",
-    "s3:PutObjectTagging",
-    "s3:DeleteObjectTagging",
-)
+_TAG: Final = ("s3:PutObjectTagging", "s3:DeleteObjectTagging")
 _VAULT: Final = (
     *_LIST,
     *_READ,
@@ -61,7 +56,17 @@ _VAULT: Final = (
 class Access(StrEnum):
     READ = "read"
     READ_WRITE = "read-write"
+    EDIT = "edit"
+    """READ_WRITE, apart from deleting versions permanently."""
     VAULT = "vault"
+
+
+_IN_PREFIX: Final = {
+    Access.READ: _READ,
+    Access.EDIT: (*_READ, *_ADD, *_TAG),
+    Access.READ_WRITE: (*_READ, *_ADD, "s3:DeleteObjectVersion", *_TAG),
+}
+"""The actions on objects. Each entry includes those before it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +99,7 @@ def statements_of(grant: Grant, bucket_name: str) -> list[Members]:
             statement("Vault", Action=list(_VAULT), Resource=[bucket, objects]),
             statement("Limit", "Deny", NotAction=list(_VAULT), Resource=[bucket, objects]),
         ]
-    may_write = grant.access is Access.READ_WRITE
-    actions = [*_READ, *_WRITE] if may_write else list(_READ)
+    may_write, actions = grant.access is not Access.READ, list(_IN_PREFIX[grant.access])
     in_prefix = {"StringLike": {"s3:prefix": f"{grant.prefix}*"}}
     return [
         statement("Write" if may_write else "Read", Action=actions, Resource=objects),
@@ -169,12 +173,8 @@ def _presets_of(key_id: str, statements: dict[int, Statement]) -> KeyPresets:
         if not own <= covered or own in taken.values() or statements[index].sid.startswith(SID):
             taken[index] = own
             covered |= own
-    widest = [
-        grant
-        for grant in grants
-        if grant.access is not Access.READ or replace(grant, access=Access.READ_WRITE) not in grants
-    ]
-    return KeyPresets(tuple(widest), frozenset(taken))
+    widest = {grant.prefix: grant for grant in grants}  # The candidates are in ascending order.
+    return KeyPresets(tuple(widest.values()), frozenset(taken))
 
 
 def _candidates(key_id: str, statements: Iterable[Statement]) -> dict[Grant, frozenset[_Rule]]:
@@ -188,7 +188,7 @@ def _candidates(key_id: str, statements: Iterable[Statement]) -> dict[Grant, fro
     ]
     found = {}
     for prefix in dict.fromkeys(prefixes):
-        for access in (Access.READ, Access.READ_WRITE) if prefix else (Access.VAULT,):
+        for access in _IN_PREFIX if prefix else (Access.VAULT,):
             grant = Grant(key_id, access, prefix)
             text = json.dumps({"Statement": statements_of(grant, "bucket")})
             found[grant] = _rules(parse_policy(text).statements)

@@ -12,7 +12,13 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.access.actions import LISTINGS, ON_BUCKETS, ON_OBJECTS, WRITES
+from garage_lite.core.model.access.actions import (
+    DESTROY_HISTORY,
+    LISTINGS,
+    ON_BUCKETS,
+    ON_OBJECTS,
+    WRITES,
+)
 from garage_lite.core.model.access.grants import Grant, Members, statements_of
 from garage_lite.core.model.access.parser import ARN, key_id_of
 from garage_lite.core.model.access.settings import compiled, policy_of
@@ -141,6 +147,15 @@ def edit_statements(text: str | None, edit: Callable[[list[Members]], list[Membe
     # One statement a line is readable, and much smaller than indented JSON.
     head = "".join(f"{_json(n)}:{_json(v)}," for n, v in document.items() if n != "Statement")
     return "{" + head + '"Statement":[\n' + ",\n".join(map(_json, statements)) + "\n]}"
+
+
+def without_permanent_deletion(text: str | None, *, narrows: bool) -> str | None:
+    """Return a key's identity policy with a Deny of every action that destroys old versions.
+    `narrows` means that the key has an account, so that the policy must allow all the rest."""
+    everything = {"Resource": f"{ARN}*"}
+    rest = [{"Effect": "Allow", "Action": "s3:*", **everything}] * (narrows and text is None)
+    denial = {"Sid": "KeepVersions", "Effect": "Deny", "Action": sorted(DESTROY_HISTORY)}
+    return edit_statements(text, lambda found: [*found, *rest, denial | everything])
 
 
 def _load(text: str) -> dict[str, Any]:

@@ -50,9 +50,11 @@ def with_grant(account: Account, bucket: BucketId, folder: str, level: Level, us
     return account
 
 
-def creation_by(view: View, account_id: str, bucket: Bucket, stamp: int) -> list[Update]:
-    """Return the rows of a new bucket that the account owns, and that counts against its quota."""
-    account = stored_account(view, account_id)
+def creation_by(
+    view: View, account: Account, bucket: Bucket, level: Level, stamp: int
+) -> list[Update]:
+    """Return the rows of a new bucket in which the account has `level`, and that counts against its
+    quota."""
     if len(created_buckets(view, account)) >= ACCOUNT_BUCKETS_MAX:
         raise InvalidArgument(
             coded(
@@ -64,6 +66,6 @@ def creation_by(view: View, account_id: str, bucket: Bucket, stamp: int) -> list
     created = account.created_buckets.set(bucket.id.hex(), True, stamp)
     account = replace(account, created_buckets=created)
     return [
-        bucket_update(replace(bucket, documents=bucket.documents.set(CREATOR, account_id, stamp))),
-        account_update(with_grant(account, bucket.id, "", Level.OWNER, stamp)),
+        bucket_update(replace(bucket, documents=bucket.documents.set(CREATOR, account.id, stamp))),
+        account_update(with_grant(account, bucket.id, "", level, stamp)),
     ]

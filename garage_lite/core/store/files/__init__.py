@@ -13,6 +13,7 @@ authorizes each operation itself, with the same table of implied actions as S3.
     thumbnails  store and read the thumbnail of a file
     search      sorting and searching a whole folder in bounded memory
     bin         the rows of the bin, in bounded memory
+    folder_names the existing folder that a typed name means
     ordering    sort orders and name matching
     batch       copying or moving many files, with a report
 """

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from garage_lite.core.limits import LIST_KEYS_MAX
+from garage_lite.core.store.files.folder_names import FolderNames
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.files.search import Ranked, Stretch, View, read_stretch, shown_page
@@ -45,6 +46,13 @@ class Listings(Scope):
                 if rights.may_list(each) and rights.permits(rights.facts("GetObject", each))
             ]
         return page
+
+    def folder_names(self) -> FolderNames:
+        """Return a search for typed names among the folders that the principal may see."""
+        rights = self.rights
+        if rights.hides_unreadable:
+            raise not_yours()
+        return FolderNames(self.store.listing, self.bucket, rights.may_list, rights.folders())
 
     async def _is_readable(self, key: bytes) -> bool:
         facts = self.rights.facts("GetObject", key)

@@ -193,13 +193,14 @@ def _bucket_names(row: Any) -> BucketNames:
     return BucketNames(_text(row["id"]), [_text(name) for name in row["globalAliases"]], local)
 
 
+def _bits(permissions: Any) -> int:
+    keeps_versions = permissions.get("permanentDelete") is False
+    rights = _RIGHTS | {"write": Permission.EDIT} if keeps_versions else _RIGHTS
+    return sum(bit.value for name, bit in rights.items() if permissions.get(name) is True)
+
+
 def _bucket_info(info: Any) -> BucketInfo:
-    permissions = {
-        _text(key["accessKeyId"]): sum(
-            bit.value for name, bit in _RIGHTS.items() if key["permissions"].get(name) is True
-        )
-        for key in info["keys"]
-    }
+    permissions = {_text(key["accessKeyId"]): _bits(key["permissions"]) for key in info["keys"]}
     quotas = [_quota((info.get("quotas") or {}).get(name)) for name in ("maxSize", "maxObjects")]
     website = None
     if info["websiteAccess"] is True:

@@ -6,12 +6,14 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NoSuchAccessKey
+from garage_lite.core.model.access.grants import Access
 from garage_lite.core.model.access.parser import policy_text
 from garage_lite.core.model.access.presets import (
     format_prefix,
     grants_of,
     other_access,
     stored_text,
+    without_permanent_deletion,
 )
 from garage_lite.core.model.access.settings import names_key
 from garage_lite.core.model.access_keys import AccessKey
@@ -163,8 +165,10 @@ async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
 
 
 async def _read_identity(context: AdminContext, fields: AdminFields) -> dict[str, Any]:
-    """Read the last members of a request for a new key: its `account` and its `policy`."""
+    """Read the last members of a request for a new key: its account and its policy."""
     name, policy = fields.optional_text("account"), read_policy(context, fields)
+    if keeps_versions(fields):
+        policy = without_permanent_deletion(policy, narrows=name is not None)
     fields.end()
     if name is not None or policy is not None:
         await fields.authorize(_GRANTS_ACCESS)
@@ -250,7 +254,7 @@ def _presets_json(context: AdminContext, key: AccessKey) -> list[dict[str, Any]]
     return [
         {
             **bucket_names(bucket),
-            "access": grant.access.value,
+            **access_json(grant.access),
             "prefix": format_prefix(grant.prefix) if grant.prefix else None,
         }
         for bucket in context.catalog.buckets()
@@ -258,6 +262,12 @@ def _presets_json(context: AdminContext, key: AccessKey) -> list[dict[str, Any]]
         for grant in grants_of(bucket)
         if grant.key_id == key.id
     ]
+
+
+def access_json(access: Access) -> dict[str, Any]:
+    if access is Access.EDIT:
+        return {"access": Access.READ_WRITE.value, "permanentDelete": False}
+    return {"access": access.value}
 
 
 def bucket_names(bucket: Bucket) -> dict[str, str]:
@@ -281,14 +291,11 @@ def keeps_versions(fields: AdminFields) -> bool:
     return fields.has("permanentDelete") and not fields.flag("permanentDelete")
 
 
-def owner_deletes() -> AdminError:
-    return bad_request(
-        coded("access.owner_deletes", "An owner can always delete versions permanently.")
-    )
-
-
 def permissions_json(permissions: Permission) -> dict[str, bool]:
-    return {name: right in permissions for name, right in _RIGHTS.items()}
+    shown = {name: right in permissions for name, right in _RIGHTS.items()}
+    if Permission.EDIT in permissions and Permission.WRITE not in permissions:
+        return shown | {"write": True, "permanentDelete": False}
+    return shown
 
 
 def read_permissions(fields: AdminFields) -> Permission:
@@ -296,6 +303,10 @@ def read_permissions(fields: AdminFields) -> Permission:
     for name, right in _RIGHTS.items():
         if fields.flag(name):
             found |= right
+    if fields.has("permanentDelete") and Permission.WRITE not in found:
+        raise bad_request("`permanentDelete` needs `write`")
+    if keeps_versions(fields):
+        found ^= Permission.WRITE | Permission.EDIT
     return found
 
 

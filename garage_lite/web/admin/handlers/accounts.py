@@ -9,15 +9,13 @@ from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.access.presets import parse_prefix
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.store.catalog.account_rows import created_buckets
+from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.text.coded import coded
-from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.handlers.access_keys import (
     bucket_names,
     keeps_versions,
-    owner_deletes,
     policy_json,
     read_policy,
 )
@@ -51,16 +49,28 @@ async def create_account(context: AdminContext, fields: AdminFields) -> Any:
         _settings(context, fields, None),
         not fields.has("invite") or fields.flag("invite"),
     )
+    space = fields.inner("space", _space)
     fields.end()
     if is_admin:
         await fields.authorize(_FULL_ACCESS)
-    if not invites:
-        return await account_json(
-            context, await context.accounts.create(name, admin=is_admin, **settings)
+    code, invitation = context.accounts.new_invitation() if invites else (None, None)
+    settings |= {"admin": is_admin, "invitation": invitation}
+    if space is None:
+        made = await context.accounts.create(name, **settings)
+    elif is_admin or "quota" not in settings:
+        raise bad_request(
+            coded("account.space", "A private space needs a quota, and is only for a member.")
         )
-    code, invitation = context.accounts.new_invitation()
-    made = await context.accounts.create(name, admin=is_admin, invitation=invitation, **settings)
+    else:
+        await fields.authorize("CreateBucket")
+        made = await context.accounts.create_with_space(name, context.buckets, *space, **settings)
+    if code is None:
+        return await account_json(context, made)
     return await _with_invitation(context, made, code)
+
+
+def _space(fields: AdminFields) -> tuple[str, Level]:
+    return fields.text("globalAlias"), Level.EDIT if keeps_versions(fields) else Level.WRITE
 
 
 def _switch(fields: Mapping[str, Any]) -> str | None:
@@ -129,29 +139,41 @@ async def delete_account(context: AdminContext, fields: AdminFields) -> Any:
 
 @changes("AllowBucketAccount", password=False)
 async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
-    keeps = keeps_versions(fields)
-    account, bucket, folder, level = _grant(context, fields)
+    keeps, exact = keeps_versions(fields), fields.flag("exact")
+    account, bucket, folder, level = await _grant(context, fields, exact=exact, lists=True)
     if keeps and level is Level.OWNER:
-        raise owner_deletes()
+        raise bad_request(
+            coded("access.owner_deletes", "An owner can always delete versions permanently.")
+        )
     level = Level.EDIT if keeps and level is Level.WRITE else level
     return await account_json(context, await context.accounts.allow(account, bucket, folder, level))
 
 
 @changes("DenyBucketAccount", password=False)
 async def deny_account(context: AdminContext, fields: AdminFields) -> Any:
-    exact, grant = fields.flag("exact"), _grant(context, fields)
+    exact = fields.flag("exact")
+    grant = await _grant(context, fields, exact=exact, lists=False)
     return await account_json(context, await context.accounts.deny(*grant, exact=exact))
 
 
-def _grant(context: AdminContext, fields: AdminFields) -> tuple[Account, BucketId, str, Level]:
+async def _grant(
+    context: AdminContext, fields: AdminFields, *, exact: bool, lists: bool
+) -> tuple[Account, BucketId, str, Level]:
+    """The folder is looked up among the account's grants, and if `lists`, in the bucket."""
+    from garage_lite.core.store.files.folder_names import FolderNames, checked_text
+
     bucket = existing_bucket(context, fields.text("bucketId"))
-    text, level = trim(fields.optional_text("folder") or ""), fields.optional_text("access")
-    folder = parse_prefix(text) if text.strip("/*") else ""
-    if folder and not folder.endswith("/"):
-        raise bad_request(coded("account.not_folder", "Give a whole folder, without *."))
+    text, level = fields.optional_text("folder") or "", fields.optional_text("access")
     if level not in (None, Level.READ, Level.WRITE, Level.OWNER):
         raise bad_request(coded("account.level", "`access` must be read, write or owner."))
-    return _named(context, fields), bucket.id, folder, Level(level or Level.READ)
+    account = _named(context, fields)
+    given = [each.folder for each in account.grants() if each.bucket == bucket.id]
+    if exact and text.endswith("/") and (lists or text in given):
+        folder = checked_text(text)
+    else:
+        names = FolderNames(Listing(context.storage.tables), bucket, lambda _: lists, given)
+        folder = await names.granted(text)
+    return account, bucket.id, folder, Level(level or Level.READ)
 
 
 def _named(context: AdminContext, fields: AdminFields) -> Account:

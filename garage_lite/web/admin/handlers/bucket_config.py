@@ -36,6 +36,7 @@ from garage_lite.core.store.bucket_settings import (
     BucketSetting,
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.web.admin.handlers.access_keys import access_json
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
 from garage_lite.web.s3.documents import cors, lifecycle
@@ -189,7 +190,7 @@ def protection_json(catalog: CatalogCache, bucket: Bucket, time: AgreedTime) -> 
         {
             "accessKeyId": key.id,
             "name": key.name.value,
-            "access": grant.access.value,
+            **access_json(grant.access),
             "prefix": format_prefix(grant.prefix) if grant.prefix else None,
         }
         for grant in grants_of(bucket)

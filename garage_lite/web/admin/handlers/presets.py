@@ -45,7 +45,7 @@ from garage_lite.core.model.vault import (
 from garage_lite.core.store.bucket_config import edited_policy
 from garage_lite.core.store.catalog.bucket_rows import require_own_rights, stored_bucket
 from garage_lite.core.wire.features import Feature
-from garage_lite.web.admin.handlers.access_keys import existing_key, key_json
+from garage_lite.web.admin.handlers.access_keys import existing_key, keeps_versions, key_json
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.handlers.object_lock import parse_mode
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -66,7 +66,8 @@ async def allow_prefix(context: AdminContext, fields: AdminFields) -> Any:
     key = existing_key(context, fields.text("accessKeyId"))
     require_own_rights(key)
     prefix = parse_prefix(fields.text("prefix"))
-    grant = Grant(key.id, Access.READ_WRITE if fields.flag("write") else Access.READ, prefix)
+    writing = Access.EDIT if keeps_versions(fields) else Access.READ_WRITE
+    grant = Grant(key.id, writing if fields.flag("write") else Access.READ, prefix)
     fields.end()
     if Grant(key.id, Access.VAULT) in grants_of(bucket):
         raise bad_request(

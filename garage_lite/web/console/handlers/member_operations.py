@@ -33,7 +33,7 @@ _ROW_BYTES: Final = 512
 _SETTING_ACTIONS: Final = {
     name: each.member_action for each, name in UPDATED_MEMBERS.items() if each.member_action
 }
-_KEY_FIELDS: Final = ("name", "expiration", "neverExpires", "policy")
+_KEY_FIELDS: Final = ("name", "expiration", "neverExpires", "policy", "permanentDelete")
 _SHOWN: Final = "id created globalAliases vault publicRoutes websiteAccess websiteUrls"
 _SHOWN_IF_LISTED: Final = "objects bytes unfinishedMultipartUploads publicAccess"
 
@@ -119,6 +119,7 @@ async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
         {
             "folder": each,
             "write": rights.may("s3:PutObject", each.encode()),
+            "deleteVersions": rights.may("s3:DeleteObjectVersion", each.encode()),
             "versions": rights.may_list(each.encode(), "s3:ListBucketVersions", deep=True),
         }
         for each in rights.folders()
@@ -136,7 +137,9 @@ async def _create_bucket(ctx: RequestContext, alias: str) -> Any:
     if not may_create(ctx, alias):
         raise not_yours()
     owner = ctx.account.id if ctx.account.settings.get("creates_buckets") else ""
-    made = await admin.buckets.create(global_alias=alias, account=owner, by_member=True)
+    made = await admin.buckets.create(
+        global_alias=alias, account=owner, by_member=True, with_bin=True
+    )
     ctx.account = admin.catalog.account(ctx.account.id) or ctx.account
     return await _shown(ctx, admin.catalog.bucket_by_id(made))
 

@@ -20,6 +20,7 @@ from aiohttp import web
 from garage_lite import __version__
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.passwords import password_problem
+from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.accounts import account_json
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.second_factor import (
@@ -58,6 +59,8 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             "administrator": not ctx.is_member,
             "createsBuckets": not ctx.is_member
             or ctx.node.admin.catalog.identity(ctx.account_id).creates_buckets,
+            "extendedGrants": node is not None
+            and node.admin.features.may_store(Feature.EXTENDED_GRANTS),
             "recoveryCodes": factor and len(factor["recovery"]),
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
             "inCluster": node is not None and not node.admin.storage.tables.single_node,

@@ -1,4 +1,4 @@
-"""Lists folders and deletes objects."""
+"""Lists and finds folders, and deletes objects."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from garage_lite.web.console.state.context import AccessLevel, RequestContext, R
 from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.errors import as_s3_error
 
+FIND_PATHS_MAX: Final = 100
 DELETE_KEYS_MAX: Final = 1000
 """Maximum number of keys deleted per request. The browser repeats the request until nothing is
 left, and shows the progress."""
@@ -41,6 +42,21 @@ async def list_folder(ctx: RequestContext) -> web.StreamResponse:
             "next": encode_token(page.next) if page.next else None,
         }
     )
+
+
+async def find_folders(ctx: RequestContext) -> web.StreamResponse:
+    """Return the folder that each of the JSON `paths` below the folder `parent` means, and whether
+    it `exists`. With `typed`, stray spaces and slashes are dropped from new names too."""
+    files, fields = await requested_files(ctx), await ctx.json()
+    paths, parent = fields.get("paths"), fields.get("parent")
+    if not isinstance(paths, list) or len(paths) > FIND_PATHS_MAX:
+        raise bad_request(f"`paths` must be a list of at most {FIND_PATHS_MAX}")
+    if (parent := key_from(parent).decode() if parent else "") and not parent.endswith("/"):
+        raise bad_request("a folder name must end with a slash")
+    names = files.folder_names()
+    find = names.typed if fields.get("typed") else names.uploaded
+    found = [await find(parent, key_from(path or "/").decode()) for path in paths]
+    return as_json({"folders": [{"folder": each.folder, "exists": not each.new} for each in found]})
 
 
 def _object_json(entry: ListEntry) -> dict[str, Any]:
@@ -83,5 +99,11 @@ async def delete(ctx: RequestContext) -> web.StreamResponse:
 
 ROUTES: Final = (
     Route("GET", "/api/objects/{bucket}", object_handler(list_folder), AccessLevel.MEMBER),
+    Route(
+        "POST",
+        "/api/objects/{bucket}/folders/find",
+        object_handler(find_folders),
+        AccessLevel.MEMBER,
+    ),
     Route("POST", "/api/objects/{bucket}/delete", object_handler(delete), AccessLevel.MEMBER),
 )

@@ -79,6 +79,7 @@ DEFERRED_TEXTS: Final = (
     "network.",
     "pages.",
     "people.",
+    "permanent.",
     "plan.",
     "policy.",
     "presets.",

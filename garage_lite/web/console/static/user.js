@@ -5,4 +5,5 @@ const may = (right) => ({ member }, key) => !member || member.folders.some((each
 
 /** These take a bucket and a file or folder. They only hide buttons; the node decides. */
 export const mayWrite = may("write");
+export const deletesVersions = may("deleteVersions");
 export const seesVersions = may("versions");

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.model.lifecycle import KEPT_DAYS
 from garage_lite.core.text.normalize import plain
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.presets import VAULT_DAYS
@@ -42,7 +43,6 @@ WEBSITE_CACHE_SECONDS: Final = 10
 ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
 """These applications hide single objects from the website with the ACL `private`."""
 VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
-KEPT_DAYS: Final = 30
 _EXPIRY_RULE: Final = {
     "ID": "expire-old-versions",
     "Status": "Enabled",
@@ -123,7 +123,8 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
             body["websiteCacheSeconds"] = WEBSITE_CACHE_SECONDS
         await call(admin, "UpdateBucket", {"id": bucket["id"], "body": body})
     key = await call(admin, "CreateKey", {"name": name})
-    permissions = {"read": True, "write": True, "owner": True}
+    can_limit = admin.features.may_store(Feature.EXTENDED_GRANTS)
+    permissions = {"read": True, "write": True, "permanentDelete": not can_limit}
     allowed = {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"]}
     await call(admin, "AllowBucketKey", {**allowed, "permissions": permissions})
     return str(key["accessKeyId"])

@@ -9,6 +9,7 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.web.admin.handlers.access_keys import existing_key
 from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.handlers.durability import (
@@ -27,7 +28,7 @@ from garage_lite.web.console.handlers.snippets import (
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
-from garage_lite.web.console.wizard.smoke_test import run_smoke_test
+from garage_lite.web.console.wizard.smoke_test import OBJECT_KEY, run_smoke_test
 from garage_lite.web.console.wizard.steps import step, step_page
 
 _APPLICATION_BY_PURPOSE: Final = {
@@ -46,7 +47,12 @@ async def test(ctx: RequestContext) -> web.StreamResponse:
     region, now_s = ctx.node.admin.facts.region, ctx.console.clock.now_us() // 1_000_000
     host = f"127.0.0.1:{ctx.machine.s3_port}"
     bucket, is_vault = ctx.progress.drafts["bucket"], bool(ctx.progress.drafts.get("vault"))
-    error = await run_smoke_test(host, bucket, _key(ctx), region, now_s, is_vault=is_vault)
+    versions: list[str] = []
+    error = await run_smoke_test(host, bucket, _key(ctx), region, now_s, versions)
+    if not is_vault:  # The key can't remove the test's file from the bin.
+        for version in versions:
+            target = ctx.node.admin.catalog.resolve(bucket)
+            await ctx.node.s3.objects.delete(target, OBJECT_KEY.encode(), version)
     if error:
         text = notice(ctx.t("connect.failed", why=error), "bad")
     else:
@@ -103,7 +109,7 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
     application = (
         f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
         f"<h2>{escape(t('setup.next_application'))}</h2><p>{escape(t('connect.intro'))}</p>"
-        f"{_facts(ctx, access)}"
+        f"{_facts(ctx, access)}{_deletion_hint(ctx)}"
         f'<form method="post" action="/setup/test">{button(t("connect.test"), first)}</form>'
         f"{result}</section>"
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
@@ -123,6 +129,16 @@ def _facts(ctx: RequestContext, access: BucketAccess) -> str:
         for name, value in access.facts.items()
     )
     return f'<dl class="facts">{items}</dl><p class="hint">{escape(ctx.t("connect.again"))}</p>'
+
+
+def _deletion_hint(ctx: RequestContext) -> str:
+    """Say whether the key can empty the bin, if the bucket has one."""
+    for bucket in ctx.node.admin.catalog.buckets_named(ctx.progress.drafts["bucket"]):
+        held = bucket.permissions_of(_key(ctx).id)
+        if bucket.versioning.value == Versioning.ENABLED and held:
+            text = "setup.key_deletes" if Permission.WRITE in held else "setup.key_keeps"
+            return f'<p class="hint">{escape(ctx.t(text))}</p>'
+    return ""
 
 
 def _snippet(ctx: RequestContext, snippet: Snippet, opened: bool) -> str:

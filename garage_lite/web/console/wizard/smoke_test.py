@@ -15,23 +15,22 @@ CONTENT: Final = b"If you can read this, it works.\n"
 
 
 async def run_smoke_test(
-    host: str, bucket: str, key: AccessKey, region: str, now_s: int, *, is_vault: bool
+    host: str, bucket: str, key: AccessKey, region: str, now_s: int, made: list[str]
 ) -> str:
     """Store, read and delete one object at `host` (host:port). Return "" on success, or else a
-    description of the failure. It deletes the version too, which a vault does not allow."""
-    path, query = f"/{bucket}/{OBJECT_KEY}", ""
+    description of the failure. The ids of the versions that it leaves are added to `made`."""
+    path = f"/{bucket}/{OBJECT_KEY}"
     signer = Signer(key.id, key.secret, region, now_s)
     timeout = ClientTimeout(total=SECONDS_MAX)
     try:
         async with ClientSession(f"http://{host}", timeout=timeout) as session:
             for method, status in (("PUT", 200), ("GET", 200), ("DELETE", 204)):
-                headers = signer.headers((method, path, query), {"host": host})
+                headers = signer.headers((method, path, ""), {"host": host})
                 body = CONTENT if method == "PUT" else None
-                url = f"{path}?{query}" if query else path
-                async with session.request(method, url, headers=headers, data=body) as response:
+                async with session.request(method, path, headers=headers, data=body) as response:
                     content = await response.read()
-                if not is_vault and (version := response.headers.get("x-amz-version-id")):
-                    query = f"versionId={version}"
+                if method != "GET" and (version := response.headers.get("x-amz-version-id")):
+                    made.append(version)
                 if response.status != status:
                     excerpt = content[:500].decode("utf-8", "replace")
                     return f"{method}: {response.status} {excerpt}"

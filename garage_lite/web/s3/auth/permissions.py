@@ -47,6 +47,7 @@ BITS: Final = {
 check."""
 NOT_SIGNED: Final = "Access Denied. Anonymous requests are not allowed."
 
+_EDIT: Final = int(Permission.EDIT)
 _GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *NEEDED_WITH_ACLS])
 _REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
 _NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
@@ -78,8 +79,12 @@ def _authority(facts: RequestFacts) -> Authority:
 
 
 def check_permission(request: S3Request, bucket: Bucket, permission: RequiredPermission) -> None:
-    """Raise AccessDenied unless the request's key has the permission on the bucket."""
-    if not permissions_of(request, bucket).value & BITS[permission]:
+    """Raise AccessDenied unless the request's key has the permission on the bucket. K2V keeps no
+    versions, so EDIT counts as WRITE."""
+    bits = permissions_of(request, bucket).value
+    if not bits & BITS[permission] and not (
+        bits & _EDIT and permission is RequiredPermission.WRITE
+    ):
         raise _no_permission(permission)
 
 
@@ -144,7 +149,7 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
         if key.startswith(prefixes) and not key.startswith(policy.guarded_prefixes):
             request.by_policy = not granted
             return
-    if not granted and action in _GRANTED_BY_ACLS:
+    if not granted and (action in _GRANTED_BY_ACLS or (bucket.keys.get(key_id) or 0) & _EDIT):
         granted = is_granted(bucket, key_id, action)
     request.by_policy = not granted
     if name in _NEEDS_KEY:
@@ -266,4 +271,9 @@ def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> Acc
     ):
         return AccessDenied(f"Access Denied. The bucket policy does not allow this {action}.")
     needed = needed_permission(action)
+    if needed is Permission.WRITE and Permission.EDIT in bucket.permissions_of(request.key_id):
+        return AccessDenied(
+            "Access Denied. This key may not delete versions permanently. Delete without a version"
+            " id, or allow it on the bucket's Access tab."
+        )
     return _no_permission(next(name for name, bit in BITS.items() if bit == needed))

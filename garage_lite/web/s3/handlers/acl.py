@@ -46,7 +46,7 @@ _STORED_AS: Final = {
     **dict.fromkeys([PRIVATE, "bucket-owner-read", _OWNER_CONTROLS], PRIVATE),
 }
 """The bucket's owner owns every object, so the ACLs that add only its rights equal `private`."""
-_GRANTS: Final = ((Permission.READ, "READ"), (Permission.WRITE, "WRITE"))
+_GRANTS: Final = ((Permission.READ, "READ"), (Permission.WRITE | Permission.EDIT, "WRITE"))
 _GROUPS: Final = {PUBLIC_READ: "AllUsers", AUTHENTICATED_READ: "AuthenticatedUsers"}
 _GROUP_READ: Final = (
     '<Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="Group">'

@@ -1,14 +1,14 @@
 // The people panel: the list of accounts, or the page of the selected one.
-import { change, read, useQuery } from "../api.js";
-import { Field, FormDialog } from "../parts/dialog.js";
+import { read, useQuery } from "../api.js";
 import { Icon } from "../parts/icon.js";
 import { QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { sanitizeName, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { Account, AccountTags, Invitation, OwnPassword } from "./accounts/account.js";
-import { placeOf } from "./accounts/grants.js";
+import { Account, AccountTags, Invitation } from "./accounts/account.js";
+import { placeOf } from "./accounts/levels.js";
+import { NewPerson } from "./accounts/new-person.js";
 
 export const Panel = ({ parts }) =>
   parts[0] ? html`<${Account} key=${parts[0]} name=${parts[0]} />` : html`<${Accounts} />`;
@@ -18,15 +18,6 @@ function Accounts() {
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("people.create")}</button>`;
-  const submit = async ({ person, administrator, password }) =>
-    setMade(
-      await change(
-        "CreateAccount",
-        { name: person, administrator: Boolean(administrator) },
-        {},
-        password,
-      ),
-    );
   return html`
     <header class="spread"><${Title}>${t("shell.accounts")}<//>${result.data?.length > 0 && create}</header>
     <${QueryResult} result=${result}>${(accounts) =>
@@ -34,14 +25,7 @@ function Accounts() {
         ? html`<${Table} accounts=${accounts} />`
         : html`<div class="card empty"><h2>${t("people.none")}</h2><p>${t("people.what")}</p>${create}</div>`}<//>
     <p class="hint">${t("people.node_admin")} <a href="/manual/accounts" target="_blank">${t("shell.manual")}</a></p>
-    ${
-      creating &&
-      html`<${FormDialog} title=${t("people.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
-      <${Field} label=${t("welcome.name")} hint=${t("people.name_hint")} name="person" required autofocus autocomplete="off" />
-      <label class="check"><input type="checkbox" name="administrator" /><span>${t("people.administrator")}<br />
-        <span class="hint">${t("people.administrator_hint")}</span></span></label>
-      <${OwnPassword} /><//>`
-    }
+    ${creating && html`<${NewPerson} close=${() => setCreating(false)} done=${setMade} />`}
     ${made && html`<${Invitation} account=${made} close=${() => go("accounts", made.name)} />`}`;
 }
 

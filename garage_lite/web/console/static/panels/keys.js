@@ -3,6 +3,7 @@ import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
+import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
 import { Notice, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { withToast } from "../parts/toasts.js";
@@ -26,17 +27,18 @@ function Keys() {
   const [importing, setImporting] = useState(false);
   const [weak, setWeak] = useState(null);
   const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("keys.create")}</button>`;
-  const submit = async ({ name, days, bucketId, access }) => {
+  const submit = async ({ name, days, bucketId, access, permanentDelete }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     if (!user.administrator) {
       const policy = bucketId ? limitPolicy(nameOf(await read("GetBucketInfo", { id: bucketId })), access) : undefined;
-      return go("keys", (await change("CreateKey", { name, expiration, policy })).accessKeyId);
+      const fields = { name, expiration, policy, permanentDelete: access === "read" || Boolean(permanentDelete) };
+      return go("keys", (await change("CreateKey", fields)).accessKeyId);
     }
     const key = await change("CreateKey", { name, expiration });
     // The key exists now, so a failure must not leave the dialog open for a second one.
     let bucket;
     if (bucketId) await withToast(async () => {
-      const permissions = { read: true, write: access === "write" };
+      const permissions = { read: true, ...(access === "write" && { write: true, permanentDelete: permanentDeleteFrom(permanentDelete) }) };
       bucket = nameOf(await change("AllowBucketKey", { bucketId, accessKeyId: key.accessKeyId, permissions }));
     });
     setMade({ key, bucket });
@@ -72,6 +74,8 @@ function Keys() {
 function BucketChoice() {
   const { data: buckets = [] } = useQuery(() => read("ListBuckets"), []);
   const [chosen, setChosen] = useState("");
+  const [access, setAccess] = useState("write");
+  const info = useQuery(async () => (chosen ? read("GetBucketInfo", { id: chosen }) : null), [chosen]);
   const named = buckets.map((bucket) => [bucket.localAliases[0]?.alias, bucket])
     .map(([alias, bucket]) => ({ id: bucket.id, name: (!bucket.globalAliases.length && alias) || nameOf(bucket) }))
     .sort((a, b) => a.name.localeCompare(b.name));
@@ -79,8 +83,10 @@ function BucketChoice() {
     <${Field} label=${t("keys.grant_bucket")} name="bucketId">${(attributes) => html`
       <select ...${attributes} onChange=${(event) => setChosen(event.target.value)}><option value="">${t(user.administrator ? "keys.grant_none" : "people.all_mine")}</option>
         ${named.map(({ id, name }) => html`<option key=${id} value=${id}>${name}</option>`)}</select>`}<//>
-    ${chosen && html`<${Field} label=${t("keys.grant_access")} name="access">${(attributes) => html`<select ...${attributes}>
-      <option value="write">${t("keys.grant_write")}</option><option value="read">${t("keys.grant_read")}</option></select>`}<//>`}`;
+    ${chosen && html`<${Field} label=${t("keys.grant_access")} name="access">${(attributes) => html`<select ...${attributes}
+      value=${access} onChange=${(event) => setAccess(event.target.value)}>
+      <option value="write">${t("keys.grant_write")}</option><option value="read">${t("keys.grant_read")}</option></select>`}<//>`}
+    ${(chosen ? access === "write" : !user.administrator) && html`<${PermanentDelete} bucket=${info.data} anyLevel=${!user.administrator} />`}`;
 }
 
 function bucketNames(key) {

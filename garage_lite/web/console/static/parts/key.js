@@ -4,20 +4,26 @@ import { sanitizeName, t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
 import { Copyable } from "./copy.js";
 import { Dialog } from "./dialog.js";
+import { permanentDeleteFrom } from "./permanent-delete.js";
 
 const PRESETS = { read: "presets.reads", "read-write": "presets.writes", vault: "presets.vault_key" };
 
 /** Say what a preset lets its key do. */
-export const describePreset = ({ access, prefix }) => t(PRESETS[access], { prefix: sanitizeName(prefix ?? "") });
+export const describePreset = ({ access, prefix, permanentDelete = true }) =>
+  t(permanentDelete ? PRESETS[access] : "presets.edits", { prefix: sanitizeName(prefix ?? "") });
+
+/** Return the names of a key's permissions on a bucket. */
+export const rightsOf = ({ read, write, owner, permanentDelete = true }) =>
+  Object.entries({ read, write, permanent: write && permanentDelete, owner }).flatMap(([name, isOn]) => (isOn ? name : []));
 
 /** Say what other statements of a bucket policy let a key do. */
 export const describePolicyAccess = ({ access }) =>
   t("presets.by_policy", { kinds: access.map((kind) => t(`presets.kind_${kind.replace("-", "_")}`)).join(", ") });
 
-/** Create an access key that can read and write the bucket. */
+/** Create an access key that can read and write the bucket, and if possible not delete its versions. */
 export async function newKeyFor(bucketId, name) {
   const key = await change("CreateKey", { name });
-  const permissions = { read: true, write: true, owner: false };
+  const permissions = { read: true, write: true, permanentDelete: permanentDeleteFrom(false) };
   await change("AllowBucketKey", { bucketId, accessKeyId: key.accessKeyId, permissions });
   return key;
 }

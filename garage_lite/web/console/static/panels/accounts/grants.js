@@ -1,5 +1,5 @@
 // The buckets and folders that a member was given, and the space for the member's own buckets.
-import { change, read, useQuery } from "../../api.js";
+import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
@@ -8,53 +8,51 @@ import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { typedFolder } from "../bucket/browser/folder-names.js";
+import { FolderPicker } from "../bucket/browser/folder-picker.js";
 import { nameOf } from "../bucket/name.js";
+import { allow, deny, describeGrant, LevelFields, placeOf } from "./levels.js";
 
-export const placeOf = ({ bucketName, folder }) =>
-  sanitizeName(`${bucketName}/${folder}`.replace(/\/$/, ""));
+const LABELS = { bucket: "keys.grant_bucket", folder: "people.folder" };
 
 export function Grants({ account: { name, grants }, reload }) {
   const [adding, setAdding] = useState(false);
-  const add = (fields) => change("AllowBucketAccount", { name, ...fields }).then(reload);
-  const remove = ({ bucketId, folder }) =>
-    reloadAfter(
-      change("DenyBucketAccount", { name, bucketId, folder, exact: true }),
-      reload,
-      t("saved"),
-    );
+  const remove = (grant) => reloadAfter(deny(name, grant), reload, t("saved"));
   return html`<section class="card stack"><div><h2>${t("people.grants")}</h2><p class="hint">${t("people.grants_hint")}</p></div>
     ${
       grants.length
         ? html`<ul class="names">${grants.map(
             (grant) => html`<li key=${grant.bucketId + grant.folder}>
       <span><a href=${to("buckets", grant.bucketId, "files", { at: grant.folder })}>${placeOf(grant)}</a><br />
-        <span class="soft small-text">${t(`people.level_${grant.access}`)}</span></span>
+        <span class="soft small-text">${describeGrant(grant, grants)}</span></span>
       <${AsyncButton} class="button small" run=${() => remove(grant)}>${t("people.deny")}<//></li>`,
           )}</ul>`
         : html`<p class="soft">${t("people.nothing")}</p>`
     }
     <div class="actions"><button class="button primary" onClick=${() => setAdding(true)}>${t("people.allow")}</button></div>
-    ${adding && html`<${FormDialog} title=${t("people.allow")} action=${t("save")} close=${() => setAdding(false)} submit=${add}><${GrantFields} /><//>`}</section>`;
+    ${adding && html`<${NewGrant} name=${name} close=${() => setAdding(false)} reload=${reload} />`}</section>`;
 }
 
-function GrantFields() {
+function NewGrant({ name, close, reload }) {
   const result = useQuery(() => read("ListBuckets"), []);
-  const [folder, setFolder] = useState("");
-  const named = (buckets) =>
-    buckets
-      .filter((each) => each.globalAliases.length)
-      .sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-  return html`
-    <${QueryResult} result=${result}>${(buckets) =>
-      html`<${Field} label=${t("keys.grant_bucket")} hint=${named(buckets).length ? null : t("buckets.none")} name="bucketId">${(
-        attributes,
-      ) => html`
-      <select ...${attributes} required>${named(buckets).map((each) => html`<option key=${each.id} value=${each.id}>${nameOf(each)}</option>`)}</select>`}<//>`}<//>
-    <${Field} label=${t("people.folder")} hint=${t("people.folder_hint")} name="folder" autocapitalize="none" autocomplete="off" onInput=${(event) => setFolder(event.target.value)} />
-    <${Field} label=${t("keys.grant_access")} name="access">${(
-      attributes,
-    ) => html`<select ...${attributes}>
-      ${["write", "read", ...(folder.trim() ? [] : ["owner"])].map((level) => html`<option key=${level} value=${level}>${t(`people.level_${level}`)}</option>`)}</select>`}<//>`;
+  const [chosen, setPlace] = useState(null);
+  const [typed, setTyped] = useState("");
+  const [first] = [...(result.data ?? [])].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  const place = chosen ?? (first && { bucket: first.id, folder: "" });
+  const info = useQuery(async () => place && read("GetBucketInfo", { id: place.bucket }), [place?.bucket]);
+  const submit = async (fields) => {
+    if (!place) throw new Error(t("buckets.none"));
+    const { folder } = await typedFolder(place.bucket, place.folder, typed);
+    await allow(name, { bucketId: place.bucket, folder }, fields);
+    await reload();
+  };
+  const fields = () => html`
+    <${FolderPicker} bucket=${first} place=${place} setPlace=${setPlace} labels=${LABELS} />
+    <${Field} label=${t("browser.subfolder")} name="folder" autocapitalize="none" autocomplete="off"
+      onInput=${(event) => setTyped(event.target.value)} />
+    <${LevelFields} bucket=${info.data} isWholeBucket=${!place.folder && !typed.trim()} />`;
+  return html`<${FormDialog} title=${t("people.allow")} action=${t("save")} close=${close} submit=${submit}>
+    <${QueryResult} result=${result}>${() => (place ? fields() : html`<p>${t("buckets.none")}</p>`)}<//><//>`;
 }
 
 export const quotaText = ({ quota, usedBytes }) =>

@@ -2,11 +2,13 @@
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
-import { NewKey, newKeyFor } from "../../parts/key.js";
+import { NewKey, newKeyFor, rightsOf } from "../../parts/key.js";
+import { permanentDeleteFrom } from "../../parts/permanent-delete.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { reloadAfter, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
+import { user } from "../../user.js";
 import { html, useRef, useState } from "../../view.js";
 import { BucketIdentities } from "../accounts/grants.js";
 import { nameOf } from "./name.js";
@@ -15,7 +17,7 @@ import { Presets } from "./presets.js";
 import { Visibility } from "./visibility.js";
 import { ShareLinks } from "./share-links.js";
 
-const RIGHTS = ["read", "write", "owner"];
+const RIGHTS = ["read", "write", "permanent", "owner"];
 
 export function Tab({ bucket, reload }) {
   const keys = useQuery(async () => (await read("ListKeys")).filter((key) => !key.account), []);
@@ -47,8 +49,16 @@ function PolicyTag({ bucket, id }) {
   return grants.length > 0 && html`<div><${Tag} kind="good">${t(isVault ? "presets.tag_vault" : "presets.tag_policy")}<//></div>`;
 }
 
+/** Deleting permanently is a kind of writing: it includes writing, and ends with it. */
+function setRight(pair, right, on) {
+  const allow = (permissions) => change("AllowBucketKey", { ...pair, permissions });
+  if (right === "permanent") return allow({ write: true, permanentDelete: on });
+  if (!on) return change("DenyBucketKey", { ...pair, permissions: { [right]: true } });
+  return allow(right === "write" ? { write: true, permanentDelete: permanentDeleteFrom(false) } : { [right]: true });
+}
+
 function Matrix({ all, bucket, reload }) {
-  const held = Object.fromEntries(bucket.keys.map((key) => [key.accessKeyId, key.permissions]));
+  const held = Object.fromEntries(bucket.keys.map((key) => [key.accessKeyId, rightsOf(key.permissions)]));
   // Pending changes by key and permission. A checkbox shows these until the server has responded.
   const [wanted, setWanted] = useState({});
   const last = useRef(Promise.resolve());
@@ -56,11 +66,11 @@ function Matrix({ all, bucket, reload }) {
     const box = `${accessKeyId} ${right}`;
     setWanted((now) => ({ ...now, [box]: on }));
     last.current = last.current.then(async () => {
-      await reloadAfter(change(on ? "AllowBucketKey" : "DenyBucketKey", { bucketId: bucket.id, accessKeyId, permissions: { [right]: true } }), reload);
+      await reloadAfter(setRight({ bucketId: bucket.id, accessKeyId }, right, on), reload);
       setWanted(({ [box]: _, ...others }) => others);
     });
   };
-  const isOn = (id, right) => wanted[`${id} ${right}`] ?? Boolean(held[id]?.[right]);
+  const isOn = (id, right) => wanted[`${id} ${right}`] ?? Boolean(held[id]?.includes(right));
   return html`
     <div class="table" tabindex="0" role="region" aria-label=${t("bucket.access")}><table class="rights">
       <thead><tr><th>${t("access.key")}</th>${RIGHTS.map((right) => html`
@@ -71,9 +81,12 @@ function Matrix({ all, bucket, reload }) {
           <${PolicyTag} bucket=${bucket} id=${key.id} /></th>
           ${RIGHTS.map((right) => html`<td key=${right} class="middle">
             <input type="checkbox" class="box" checked=${isOn(key.id, right)}
+              disabled=${right === "permanent" && !user.extendedGrants && isOn(key.id, right)}
               aria-label=${t("access.box", { right: t(`access.${right}`), name: key.name })}
               onChange=${(event) => set(key.id, right, event.target.checked)} /></td>`)}
         </tr>`)}</tbody>
     </table></div>
-    <dl class="facts small-text">${RIGHTS.map((right) => html`<dt>${t(`access.${right}`)}</dt><dd class="soft">${t(`access.${right}_hint`)}</dd>`)}</dl>`;
+    <dl class="facts small-text">${RIGHTS.map((right) => html`<dt>${t(`access.${right}`)}</dt><dd class="soft">${t(`access.${right}_hint`)}</dd>`)}</dl>
+    ${bucket.versioning !== "Enabled" ? html`<p class="hint">${t("permanent.no_bin")}</p>`
+      : !user.extendedGrants && html`<p class="hint">${t("permanent.old_node")}</p>`}`;
 }

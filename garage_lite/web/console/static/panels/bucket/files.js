@@ -9,6 +9,7 @@ import { DropZone, UploadWatcher, useAdding } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
 import { downloadArchive, fitsOneArchive } from "./browser/content.js";
 import { Dialogs } from "./browser/dialogs.js";
+import { useExistingFolder } from "./browser/folder-names.js";
 import { useFolder } from "./browser/folder.js";
 import { Grid } from "./browser/grid.js";
 import { List } from "./browser/list.js";
@@ -55,6 +56,11 @@ export function Tab({ bucket, query, reload }) {
   const shared = { bucket, at, entries, selection, open };
   const View = view === "grid" ? Grid : List;
   const isEmpty = entries?.length === 0 && !folder.reading && !folder.stopped;
+  useExistingFolder(
+    bucket.id,
+    at,
+    !search && (isEmpty || [400, 403].includes(folder.error?.status)),
+  );
   const downloadAll = entries?.length > 0 && !search && (() => archive(at));
   return html`
     <${DropZone} drop=${add}>

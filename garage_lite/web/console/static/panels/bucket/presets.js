@@ -3,6 +3,7 @@ import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, describePolicyAccess, describePreset } from "../../parts/key.js";
+import { PermanentDelete } from "../../parts/permanent-delete.js";
 import { Notice, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
@@ -69,11 +70,12 @@ function KeyChoice({ keys, chosen, setChosen, offerNew = true }) {
 
 function PrefixDialog({ bucket, keys, close, done }) {
   const [chosen, setChosen] = useState("");
-  const submit = async ({ prefix, key, write }) => {
+  const [writes, setWrites] = useState(false);
+  const submit = async ({ prefix, key, write, permanentDelete }) => {
     const made = key ? null : await change("CreateKey", { name: `${nameOf(bucket)}/${prefix}` });
     const accessKeyId = key || made.accessKeyId;
     try {
-      await change("AllowBucketKeyPrefix", { bucketId: bucket.id, accessKeyId, prefix, write: Boolean(write) });
+      await change("AllowBucketKeyPrefix", { bucketId: bucket.id, accessKeyId, prefix, write: Boolean(write), permanentDelete: Boolean(permanentDelete) });
     } catch (error) {
       if (made) await withToast(() => change("DeleteKey", undefined, { id: accessKeyId }));
       throw error;
@@ -85,7 +87,8 @@ function PrefixDialog({ bucket, keys, close, done }) {
       <${Field} label=${t("presets.folder")} hint=${t("presets.folder_hint")} name="prefix" placeholder="alice/" required autofocus
         autocapitalize="none" autocomplete="off" spellcheck=${false} />
       <${KeyChoice} keys=${keys} chosen=${chosen} setChosen=${setChosen} />
-      <label class="check"><input type="checkbox" name="write" /><span>${t("presets.write")}</span></label>
+      <label class="check"><input type="checkbox" name="write" onChange=${(event) => setWrites(event.target.checked)} /><span>${t("presets.write")}</span></label>
+      ${writes && html`<${PermanentDelete} bucket=${bucket} anyLevel />`}
     <//>`;
 }
 

@@ -2,20 +2,18 @@
 import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
-import { KeyDetails, describePolicyAccess, describePreset } from "../../parts/key.js";
+import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
 import { QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { placeOf } from "../accounts/grants.js";
+import { placeOf } from "../accounts/levels.js";
 import { IdentityPolicy } from "../accounts/identity-policy.js";
 import { keyBucketName } from "../bucket/name.js";
 import { Applications } from "./applications.js";
 import { expiry } from "./expiry.js";
-
-const RIGHTS = ["read", "write", "owner"];
 
 export function Key({ id }) {
   const result = useQuery(() => read("GetKeyInfo", { id, showSecretKey: "true" }), [id]);
@@ -36,7 +34,7 @@ export function Key({ id }) {
         ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
         ${key.buckets.length || key.presets || key.policyBuckets || key.identityBuckets?.length ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
           <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>
-          <span class="soft">${RIGHTS.filter((right) => bucket.permissions[right]).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}
+          <span class="soft">${rightsOf(bucket.permissions).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}
           ${key.presets?.map((preset) => html`<li key=${`${preset.bucketId} ${preset.prefix}`}>
             <a href=${to("buckets", preset.bucketId, "access")}>${preset.bucketName}</a><span class="soft">${describePreset(preset)}</span></li>`)}
           ${key.identityBuckets?.map(({ bucketId, bucketName, prefix }) => html`<li key=${`identity ${bucketId} ${prefix}`}>

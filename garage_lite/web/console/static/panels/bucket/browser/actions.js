@@ -2,7 +2,7 @@
 import { Dialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { mayWrite, seesVersions } from "../../../user.js";
+import { mayWrite, seesVersions, user } from "../../../user.js";
 import { html } from "../../../view.js";
 import { contentOf } from "./content.js";
 import { baseName, isFolder } from "./folder.js";
@@ -24,6 +24,7 @@ export function Actions({ bucket, entry, open, archive, close }) {
           : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`
       }
       ${item("share", "share", "share")}
+      ${isFolder(key) && user.administrator && item("people", "person", "people.share")}
       ${!isFolder(key) && bucket.versioning && seesVersions(bucket, key) && item("history", "history", "versions.history")}
       ${mayWrite(bucket, key) && item("rename", "edit", "browser.rename")}
       ${mayWrite(bucket, key) && item("move", "move", "browser.move")}

@@ -6,6 +6,7 @@ import { t } from "../../../texts.js";
 import { upload, useUploads } from "../../../uploads.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
 import { existingKeys, PRESENT_MAX, Replace } from "./conflict.js";
+import { uploadKeys } from "./folder-names.js";
 
 /** Returns {add, checking, question}. `question` is the dialog about files that already exist. */
 export function useAdding(bucket, at) {
@@ -13,12 +14,12 @@ export function useAdding(bucket, at) {
   const [checking, setChecking] = useState(false);
   const add = (found) =>
     withToast(async () => {
-      const files = found.map(({ path, file }) => ({ key: at + path, file }));
-      setChecking(files.length > PRESENT_MAX);
-      const there = await existingKeys(bucket.id, files).finally(() => setChecking(false));
+      setChecking(found.length > PRESENT_MAX);
+      const files = await uploadKeys(bucket.id, at, found);
+      const there = await existingKeys(bucket.id, files);
       if (there.size) setConflict({ files, there });
       else upload(bucket.id, files);
-    });
+    }).finally(() => setChecking(false));
   const question =
     conflict &&
     html`<${Replace} ...${conflict} bucket=${bucket} close=${() => setConflict(null)} />`;

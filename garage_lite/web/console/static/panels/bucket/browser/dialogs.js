@@ -4,11 +4,13 @@ import { Field, FormDialog } from "../../../parts/dialog.js";
 import { go } from "../../../router.js";
 import { t } from "../../../texts.js";
 import { html } from "../../../view.js";
+import { FolderPeople } from "../../accounts/folder-people.js";
 import { DeleteDialog } from "../delete-files.js";
 import { Preview } from "../preview.js";
 import { ShareDialog } from "../sharing.js";
 import { HistoryDialog } from "../versions/history.js";
 import { Actions } from "./actions.js";
+import { typedFolder } from "./folder-names.js";
 import { MoveDialog } from "./move.js";
 
 /**
@@ -22,6 +24,8 @@ export function Dialogs({ name, entry, keys, everything, ...shared }) {
   if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
   if (name === "share")
     return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
+  if (name === "people")
+    return html`<${FolderPeople} bucket=${bucket} folder=${entry.key} close=${close} />`;
   if (name === "history")
     return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
   if (name === "delete")
@@ -36,8 +40,10 @@ export function Dialogs({ name, entry, keys, everything, ...shared }) {
 
 function NewFolder({ bucket, at, close }) {
   const submit = async ({ name }) => {
-    const folder = `${at}${name.replace(/\/+$/, "")}/`;
-    await request(`/api/objects/${bucket.id}/content`, { method: "PUT", query: { key: folder } });
+    const { folder, exists } = await typedFolder(bucket.id, at, name);
+    if (folder === at) throw new Error(t("browser.name_missing"));
+    if (!exists)
+      await request(`/api/objects/${bucket.id}/content`, { method: "PUT", query: { key: folder } });
     go("buckets", bucket.id, "files", { at: folder });
   };
   return html`<${FormDialog} title=${t("files.new_folder")} action=${t("create")} close=${close} submit=${submit}>

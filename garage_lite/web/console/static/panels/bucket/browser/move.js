@@ -5,6 +5,7 @@ import { ErrorNotice, Notice, Spinner } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../../view.js";
+import { typedFolder, withExistingTargets } from "./folder-names.js";
 import { FolderPicker } from "./folder-picker.js";
 import { baseName, isFolder, parentOf } from "./folder.js";
 
@@ -81,8 +82,9 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
   const single = keys.length === 1 ? keys[0] : null;
   const oldName = single && baseName(single).replace(/\/$/, "");
 
-  const itemsOf = (fields) => {
+  const itemsOf = async (fields) => {
     const subfolder = typedPath(fields.subfolder ?? "");
+    const { folder } = await typedFolder(place.bucket, place.folder, subfolder);
     let name;
     if (single && fields.name !== sanitizeName(oldName)) {
       name = typedPath(fields.name);
@@ -90,12 +92,9 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
       if (name.includes("/")) throw new Error(t("browser.name_slash"));
       if (isFolder(single)) name += "/";
     }
-    return plan(
-      keys,
-      place.folder + (subfolder && `${subfolder}/`),
-      name,
-      place.bucket === bucket.id,
-    );
+    const isSameBucket = place.bucket === bucket.id;
+    const items = plan(keys, folder, name, isSameBucket);
+    return withExistingTargets(place.bucket, folder, items, isSameBucket);
   };
   /** Ask once before a renamed folder is merged into another one. */
   const needsConsent = async ([{ to }]) => {
@@ -142,7 +141,7 @@ export function MoveDialog({ bucket, at, keys, mode, close, changed }) {
     setError(null);
     setBusy(true);
     try {
-      const items = itemsOf(fields);
+      const items = await itemsOf(fields);
       if (!(await needsConsent(items))) await run(items, "replace" in fields);
     } catch (failed) {
       if (closed.current) toast(errorText(failed), "bad");

@@ -2,7 +2,7 @@
 import { Icon } from "../../../parts/icon.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { mayWrite } from "../../../user.js";
+import { mayWrite, user } from "../../../user.js";
 import { html, useState } from "../../../view.js";
 import { nameOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
@@ -47,6 +47,11 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
         }
         <button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
           ${t("links.share_folder")}</button>
+        ${
+          user.administrator &&
+          html`<button class="button" onClick=${() => open("people", { key: at })}><${Icon} name="person" />
+          ${t("people.share")}</button>`
+        }
         ${
           download &&
           html`<button class="button" disabled=${packing} onClick=${download}><${Icon} name="down" />

@@ -4,7 +4,7 @@ import { AsyncButton } from "../../../parts/async-button.js";
 import { Dialog } from "../../../parts/dialog.js";
 import { ErrorNotice, Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { bytes, locale, sanitizeName, t } from "../../../texts.js";
-import { mayWrite } from "../../../user.js";
+import { deletesVersions, mayWrite } from "../../../user.js";
 import { html, useState } from "../../../view.js";
 
 const withSeconds = (when) =>
@@ -46,7 +46,7 @@ export function HistoryDialog({ bucket, name, close, changed }) {
       html`<${AsyncButton} class="button small"
       run=${() => act("restore", one, t("versions.copied"))}>${t("versions.restore")}<//>`
     }
-    <button class="button small quiet danger" disabled=${!mayWrite(bucket, name)} onClick=${() => setDoomed(one.version)}>${t("delete")}</button></div>`;
+    <button class="button small quiet danger" disabled=${!deletesVersions(bucket, name)} onClick=${() => setDoomed(one.version)}>${t("delete")}</button></div>`;
   const confirmation = (one) => html`<div class="stack tight">
     <p role="alert">${t(one.marker ? "versions.sure_marker" : "versions.sure")} ${one.latest && t("versions.sure_latest")}</p>
     <div class="row"><button class="button small" onClick=${() => setDoomed(null)}>${t("cancel")}</button>
