@@ -222,7 +222,8 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     headers = client.call("GET", f"{at}/content", key="summer/IMG_2.txt").headers
     assert "14 Jul 2025" in headers["last-modified"]
     page.reload()
-    expect(page.locator(".bucket-head")).to_contain_text("2 files, 9 MB (plus 9 MB of old")
+    expect(page.locator(".bucket-head")).to_contain_text("2 files, 9 MB")
+    expect(page.locator(".bucket-head")).not_to_contain_text("of old")
     expect(page.locator(".folder-size span")).to_have_text(["9 MB", "2 files"])
 
     client.ask("POST", f"{at}/delete", {"folder": "summer/"})
@@ -231,7 +232,7 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     expect(names).to_have_text(["summer/IMG_2.txt", "summer/IMG_10.txt"])
     page.get_by_role("searchbox").fill("img_2")
     page.keyboard.press("Enter")
-    expect(names).to_have_text(["july/IMG_2.txt", "summer/IMG_2.txt"])
+    expect(names).to_have_text(["summer/IMG_2.txt"])
     look(page, "deleted-search")
 
 

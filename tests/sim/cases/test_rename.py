@@ -44,7 +44,7 @@ def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def on(node: Node, bucket=VERSIONED) -> Histories:
-    return Histories(node.storage, node.features, bucket)
+    return Histories(node.storage, bucket)
 
 
 @asynccontextmanager

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import partial
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import CallerError, GarageLiteError, QuotaExceeded
@@ -70,6 +71,10 @@ class Batch:
     def is_same_bucket(self) -> bool:
         return self.source.bucket.id == self.target.bucket.id
 
+    @property
+    def is_rename(self) -> bool:
+        return self.is_move and self.is_same_bucket
+
     async def authorize(self, pairs: Sequence[Pair]) -> None:
         """Raise AccessDenied if the names alone refuse one of the pairs."""
         for key, new_key in pairs:
@@ -82,7 +87,7 @@ class Batch:
         clock = self.source.store.clock
         until_us = clock.monotonic_us() + BATCH_US_MAX
         # Concurrent writes could each pass the quota check and exceed the quota together.
-        width = 1 if has_quotas(self.target.bucket) else CONCURRENCY_MAX
+        width = 1 if has_quotas(self.target.bucket) and not self.is_rename else CONCURRENCY_MAX
         handled = 0
         while group := pairs[handled : handled + width]:
             await asyncio.gather(*(self._report(pair, folder) for pair in group))
@@ -93,18 +98,22 @@ class Batch:
 
     async def run_folder(self, folder: Pair, after: bytes) -> bytes | None:
         """Handle the next files of a folder. Return the last key, or None if none are left."""
-        page = await self.source.list_below(folder.source, after, BATCH_KEYS_MAX)
+        keys, has_more = await self.source.keys_below(
+            folder.source, after, BATCH_KEYS_MAX, with_deleted=self.is_rename
+        )
         skip = len(folder.source)
-        pairs = [Pair(entry.key, folder.target + entry.key[skip:]) for entry in page.entries]
+        pairs = [Pair(key, folder.target + key[skip:]) for key in keys]
         if not pairs and not after:
             self.problems.append(Problem(folder.source, Reason.GONE))
         handled = await self.run_files(pairs, folder.source)
-        if handled < len(pairs) or page.next is not None:
+        if handled < len(pairs) or has_more:
             return pairs[handled - 1].source
         return None
 
     async def _report(self, pair: Pair, folder: bytes | None) -> None:
-        transfer = self.source.move if self.is_move else self.source.copy
+        transfer: Callable[..., Awaitable[int | None]] = self.source.copy
+        if self.is_move:
+            transfer = partial(self.source.move, deleted=folder is not None and self.is_rename)
         try:
             if folder is not None and self.is_same_bucket and pair.target.startswith(folder):
                 # Moving a/a/ to a/ would put a/a/a/x in the place of a/a/x, which has yet to move.
@@ -118,5 +127,5 @@ class Batch:
             reason = Reason.QUOTA if is_quota else Reason.ERROR
             self.problems.append(Problem(pair.source, reason, error))
         else:
-            self.files += not pair.source.endswith(b"/")
-            self.size += size
+            self.files += size is not None and not pair.source.endswith(b"/")
+            self.size += size or 0

@@ -10,6 +10,7 @@ that away again.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import AccessDenied
@@ -58,6 +59,12 @@ _ANONYMOUS: Final = {conditions.PRINCIPAL_TYPE: "Anonymous"}
 
 def not_yours() -> AccessDenied:
     return AccessDenied(coded("account.denied", "Your account is not allowed to do this."))
+
+
+class Standing(IntEnum):
+    DENIED = 0
+    NOT_ALLOWED = 1
+    ALLOWED = 2
 
 
 class FileFacts(OperationFacts):
@@ -174,6 +181,15 @@ class Rights:
         return self._allows(
             self.facts(action.removeprefix("s3:"), key or b"").load(version), action
         )
+
+    def standing(self, action: str, key: bytes, version: ObjectVersion) -> Standing:
+        """Decide one action on a version, and tell a Deny from a missing Allow."""
+        facts = self.facts(action.removeprefix("s3:"), key, version.version_id).load(version)
+        if self._allows(facts, action):
+            return Standing.ALLOWED
+        if all(each.allows(facts, action, granted=True) for each in self._authorities(facts)):
+            return Standing.NOT_ALLOWED
+        return Standing.DENIED
 
     def may_read(self, key: bytes, version: ObjectVersion | None) -> bool:
         """Decide whether the current version may be read, or else be reported as missing."""

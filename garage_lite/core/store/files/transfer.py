@@ -1,30 +1,50 @@
 """Copies or moves one file.
 
-A move is a copy and then a conditional delete of exactly the version that was copied. An
-interruption at any point therefore leaves the file at its old name, its new name, or both.
+A move within a bucket is a rename, which takes the file's history along (versions/rename.py). It
+needs the rights to copy each version and to delete the file, but not the right to delete versions
+permanently, since none is destroyed.
+
+A move to another bucket is a copy and then a conditional delete of exactly the version that was
+copied. The versions stay in the bin of the old name. The same is done within a bucket if the
+principal may move the file but not its history.
+
+An interruption at any point leaves the file at its old name, its new name, or both.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from enum import StrEnum
 from functools import cached_property
+from typing import Final
 
-from garage_lite.core.errors import NoSuchKey, ObjectLocked, PreconditionFailed
+from garage_lite.core.errors import AccessDenied, NoSuchKey, ObjectLocked, PreconditionFailed
 from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.access.actions import DELETE_VERSION, LIST_VERSIONS
 from garage_lite.core.model.access.conditions import IF_NONE_MATCH
 from garage_lite.core.model.access.facts import ACL
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import with_file_date
+from garage_lite.core.model.lifecycle import rules_for
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.files.rights import not_yours
+from garage_lite.core.store.files.rights import FileFacts, Standing, not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.objects.requests import ANY, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.core.store.restore_plan import restored_acl
+from garage_lite.core.store.versions.rename import check_rename, rename
+from garage_lite.core.store.versions.rename_plan import BOTTOM, RenameRefused, RenameRequest
+
+_CHANGES_VERSION: Final = (
+    "s3:PutObjectVersionTagging",
+    "s3:DeleteObjectVersionTagging",
+    "s3:PutObjectVersionAcl",
+)
 
 
 class Reason(StrEnum):
@@ -38,6 +58,7 @@ class Reason(StrEnum):
     LOCKED = "locked"
     CUSTOMER_KEY = "customer_key"
     TOO_LONG = "too_long"
+    OLDER_NODE = "older_node"
     OVERLAP = "overlap"
     QUOTA = "quota"
     ERROR = "error"
@@ -47,6 +68,18 @@ class NotTransferred(Exception):
     def __init__(self, reason: Reason) -> None:
         super().__init__(reason)
         self.reason = reason
+
+
+class _HistoryStays(AccessDenied):
+    """The file's versions may not be moved there."""
+
+
+@contextmanager
+def _as_reason() -> Iterator[None]:
+    try:
+        yield
+    except RenameRefused as refused:
+        raise NotTransferred(Reason(refused.obstacle.value)) from refused
 
 
 class Transfers(Scope):
@@ -68,6 +101,22 @@ class Transfers(Scope):
         `version` is the source, or None to refuse only what no source would pass. `version_id` is
         set unless the source is the current version.
         """
+        source, copy = self._copy_facts(
+            key, version, target, new_key, version_id, keeps_acl, replace
+        )
+        self.rights.require(source)
+        await target.authorize(copy)
+
+    def _copy_facts(
+        self,
+        key: bytes,
+        version: ObjectVersion | None,
+        target: Scope,
+        new_key: bytes,
+        version_id: str | None,
+        keeps_acl: bool,
+        replace: bool,
+    ) -> tuple[FileFacts, FileFacts]:
         options: dict[str, str | None] = {IF_NONE_MATCH: None if replace else ANY}
         if version is not None and version.meta.encryption is not None:
             options["s3:x-amz-server-side-encryption"] = ALGORITHM
@@ -76,8 +125,7 @@ class Transfers(Scope):
         source = self.rights.facts("CopyObject", key, version_id, options)
         copy = target.rights.facts("CopyObject", new_key, None, options)
         source.is_source, copy.source = True, source
-        self.rights.require(source if version is None else source.load(version))
-        await target.authorize(copy)
+        return (source if version is None else source.load(version)), copy
 
     async def require_transfer(
         self, key: bytes, target: Scope, new_key: bytes, *, is_move: bool, replace: bool
@@ -94,27 +142,114 @@ class Transfers(Scope):
         await self._copy(key, version, target, new_key, acl=None, replace=replace)
         return version.size
 
-    async def move(self, key: bytes, target: Scope, new_key: bytes, *, replace: bool) -> int:
-        """Like `copy`, and delete the source after its copy is committed."""
-        version, bucket = await self._source(key, new_key), self.bucket
+    async def move(
+        self, key: bytes, target: Scope, new_key: bytes, *, replace: bool, deleted: bool = False
+    ) -> int | None:
+        """Move a file and return its size. Raises like `copy`.
+
+        With `deleted`, a file in the bin is renamed too, as far as `check_move` says that its
+        history follows, and the result is None. Repeating an interrupted rename finishes it.
+        """
+        version = await self._movable(key, target, new_key, replace, deleted)
+        if target.bucket.id == self.bucket.id:
+            with suppress(_HistoryStays), _as_reason():
+                renamed = await rename(
+                    self.store.objects.storage, self._rename(key, new_key, replace)
+                )
+                if not renamed.is_complete:
+                    raise NotTransferred(Reason.KEPT)
+                return renamed.version.size if renamed.version.has_data else None
+        if version is None:
+            return None
+        self._check_current(version)
         # A public ACL follows a renamed file, but never publishes a second file or another bucket.
-        keeps_acl = target.bucket.id == bucket.id
-        await self.authorize_copy(
-            key, version, target, new_key, keeps_acl=keeps_acl, replace=replace
-        )
-        self.rights.require(self.rights.facts("DeleteObject", key).load(version))
+        acl = restored_acl(self.bucket, version) if target.bucket.id == self.bucket.id else None
+        await self._copy(key, version, target, new_key, acl=acl, replace=replace)
+        unchanged = WriteCondition(if_version=version)
+        try:
+            await self.store.objects.delete(self.bucket, key, condition=unchanged, is_move=True)
+        except PreconditionFailed as error:
+            raise NotTransferred(Reason.KEPT) from error
+        return version.size
+
+    async def check_move(
+        self, key: bytes, target: Scope, new_key: bytes, *, replace: bool, deleted: bool = False
+    ) -> bool:
+        """Raise what `move` would raise before it changes anything, apart from a lack of space.
+
+        Return True if the move is a rename, and False if the file's versions would stay behind.
+        """
+        version = await self._movable(key, target, new_key, replace, deleted)
+        if target.bucket.id == self.bucket.id:
+            with suppress(_HistoryStays), _as_reason():
+                await check_rename(self.store.objects.storage, self._rename(key, new_key, replace))
+                return True
+        if version is not None:
+            self._check_current(version)
+            is_merged = key.endswith(b"/") and not version.size
+            if not (replace or is_merged) and await target._stored(new_key) is not None:
+                raise NotTransferred(Reason.EXISTS)
+        return False
+
+    async def _movable(
+        self, key: bytes, target: Scope, new_key: bytes, replace: bool, deleted: bool
+    ) -> ObjectVersion | None:
+        """Return the current version if the principal may move it, or None for a deleted file."""
+        version = await (self._stored(key) if deleted else self._source(key, new_key))
+        if version is not None:
+            if len(new_key) > KEY_BYTES_MAX:
+                raise NotTransferred(Reason.TOO_LONG)
+            keeps_acl = target.bucket.id == self.bucket.id
+            await self.authorize_copy(
+                key, version, target, new_key, keeps_acl=keeps_acl, replace=replace
+            )
+            self.rights.require(self.rights.facts("DeleteObject", key).load(version))
+        else:
+            self.rights.require_list(key, LIST_VERSIONS)
+        return version
+
+    def _check_current(self, version: ObjectVersion) -> None:
+        if version.meta.needs_customer_key:
+            raise NotTransferred(Reason.CUSTOMER_KEY)
         try:
             check_removal(lock_of(version.attributes), self.store.clock.now_ms(), bypass=False)
         except ObjectLocked as error:
             raise NotTransferred(Reason.LOCKED) from error
-        acl = restored_acl(bucket, version) if keeps_acl else None
-        await self._copy(key, version, target, new_key, acl=acl, replace=replace)
-        unchanged = WriteCondition(if_version=version)
-        try:
-            await self.store.objects.delete(bucket, key, condition=unchanged, is_move=True)
-        except PreconditionFailed as error:
-            raise NotTransferred(Reason.KEPT) from error
-        return version.size
+
+    def _rename(self, key: bytes, new_key: bytes, replace: bool) -> RenameRequest:
+        rights = self.rights
+
+        def authorize(version: ObjectVersion, is_newest: bool) -> None:
+            stored = version if version.has_data else None
+            version_id = None if is_newest or stored is None else version.version_id
+            source, copy = self._copy_facts(key, stored, self, new_key, version_id, True, replace)
+            deletion = rights.facts("DeleteObject", key).load(stored)
+            if not all(map(rights.permits, (source, copy.load(None), deletion))):
+                raise not_yours() if is_newest and stored else _HistoryStays
+            if stored is not None and self._loses_protection(key, new_key, stored, is_newest):
+                raise _HistoryStays
+
+        checked = None if rights.is_administrator else authorize
+        return RenameRequest(self.bucket, key, new_key, replace, authorize=checked)
+
+    def _loses_protection(
+        self, key: bytes, new_key: bytes, version: ObjectVersion, is_newest: bool
+    ) -> bool:
+        """Return whether the new name would give the principal more power over a version that an
+        ordinary deletion keeps, or lift a Deny, or subject it to another lifecycle rule."""
+        rights, bucket = self.rights, self.bucket
+        if bucket.versioning.value == Versioning.OFF:
+            return False
+        # The copy gets another id, which no statement names.
+        copy = version._replace(timestamp=BOTTOM, null=False)
+        for action in (DELETE_VERSION,) if is_newest else (DELETE_VERSION, *_CHANGES_VERSION):
+            if rights.standing(action, new_key, copy) > rights.standing(action, key, version):
+                return True
+        rules = rules_for(bucket.lifecycle.value, key)
+        return rights.standing(DELETE_VERSION, key, version) is not Standing.ALLOWED and any(
+            "noncurrent_days" in rule and rule not in rules
+            for rule in rules_for(bucket.lifecycle.value, new_key)
+        )
 
     async def _source(self, key: bytes, new_key: bytes) -> ObjectVersion:
         if len(new_key) > KEY_BYTES_MAX:

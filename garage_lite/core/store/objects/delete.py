@@ -231,7 +231,10 @@ class _Deletion:
         self, wanted: DeleteKey, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
     ) -> ObjectVersion:
         attributes = with_writer(LwwMap(), wanted.writer)
-        if wanted.is_move and self._versioning is Versioning.ENABLED:
+        versioning, moved = self._versioning, wanted.condition and wanted.condition.if_version
+        if wanted.is_move and moved and not moved.null:
+            versioning = Versioning.ENABLED  # A null marker would remove an older null version.
+        if wanted.is_move and versioning is Versioning.ENABLED:
             attributes = attributes.set(MOVED, True, 0)
         elif wanted.job_ms is not None and self._versioning is Versioning.ENABLED:
             attributes = attributes.set(DELETED_BY_JOB, wanted.job_ms, 0)
@@ -239,8 +242,8 @@ class _Deletion:
             timestamp=stamp,
             kind=VersionKind.DELETE_MARKER,
             mtime_ms=self._storage.clock.now_ms(),
-            null=self._versioning is not Versioning.ENABLED,
-            supersedes=SUPERSEDES_BY_VERSIONING[self._versioning],
+            null=versioning is not Versioning.ENABLED,
+            supersedes=SUPERSEDES_BY_VERSIONING[versioning],
             replaces=replaces,
             attributes=attributes,
         )

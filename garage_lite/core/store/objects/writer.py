@@ -141,6 +141,8 @@ class Storage:
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
     events: EventQueues = field(init=False)
     quotas: Quotas = field(init=False)
+    held_by_renames: dict[bytes, asyncio.Event] = field(default_factory=dict, init=False)
+    """See `turn` in core/store/versions/rename_copy.py."""
     marker_refused_us: int | None = field(default=None, init=False)
     """When replicas last had no room for delete markers, on the monotonic clock."""
 

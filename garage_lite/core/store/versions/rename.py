@@ -15,12 +15,11 @@ the others if it arrives before their removal, and is otherwise a new object und
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.table.version_changes import Versions, removal_of
 from garage_lite.core.errors import (
     AccessDenied,
@@ -37,6 +36,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.compatibility import check_addressable
 from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
+from garage_lite.core.model.object_lock.retention import NO_LOCK, lock_of
 from garage_lite.core.model.objects import (
     LiveVersionFilter,
     ObjectVersion,
@@ -58,7 +58,7 @@ from garage_lite.core.store.objects.lock.changes import check_removable, remove_
 from garage_lite.core.store.objects.thumbnails import copy_thumbnail
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions import rename_plan as plan
-from garage_lite.core.store.versions.rename_copy import Place, VersionCopy
+from garage_lite.core.store.versions.rename_copy import Place, VersionCopy, turn
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.wire.features import Feature
@@ -100,57 +100,33 @@ class _Survey:
     """Whether the history goes below the versions of the new name."""
 
 
-class Renames:
-    """The renames of one node. Those that share a key take turns, and others share their syncs."""
+async def check_rename(storage: Storage, request: RenameRequest) -> None:
+    """Raise what `rename` would raise now before it changes anything.
 
-    def __init__(self, storage: Storage, features: FeatureGate) -> None:
-        self.storage = storage
-        self.features = features
-        self.encrypting = asyncio.Lock()
-        self._busy: dict[bytes, asyncio.Event] = {}
+    That is RenameRefused, InvalidArgument (the new name is the old one, or the bucket cannot have
+    it), the errors of `request.authorize`, and those of reading.
+    """
+    await _Rename(storage, request).survey()
 
-    async def obstacle(self, request: RenameRequest) -> Obstacle | None:
-        """Return why `rename` would be refused now, or None. Nothing is changed.
 
-        Raises InvalidArgument (the new name is the old one, or the bucket cannot have it), the
-        errors of `request.authorize`, and those of reading.
-        """
-        try:
-            await _Rename(self, request).survey()
-        except RenameRefused as refused:
-            return refused.obstacle
-        return None
+async def rename(storage: Storage, request: RenameRequest) -> Renamed:
+    """Give all versions and delete markers of a key the new name. They are durable on return.
 
-    async def rename(self, request: RenameRequest) -> Renamed:
-        """Give all versions and delete markers of a key the new name. They are durable on return.
+    The errors of `check_rename` leave both keys unchanged, unless their cause arose during the
+    rename. After that or any other error, such as DiskFull, every version exists under at least
+    one of the names, and the same request finishes the rename.
 
-        Raises RenameRefused and the errors of `obstacle` before anything has changed, unless the
-        obstacle arose during the rename. After that or any other error, such as DiskFull, every
-        version exists under at least one of the names, and the same request finishes the rename.
-        """
-        prefixes = [object_prefix(request.bucket.id, k) for k in (request.source, request.target)]
-        async with self._turn(prefixes):
-            return await _Rename(self, request).run()
-
-    @asynccontextmanager
-    async def _turn(self, prefixes: Sequence[bytes]) -> AsyncIterator[None]:
-        while other := next((self._busy[one] for one in prefixes if one in self._busy), None):
-            await other.wait()
-        ended = asyncio.Event()
-        self._busy.update(dict.fromkeys(prefixes, ended))
-        try:
-            yield
-        finally:
-            for one in prefixes:
-                self._busy.pop(one, None)
-            ended.set()
+    Renames on one node that have a key in common take turns. Others share their syncs.
+    """
+    prefixes = [object_prefix(request.bucket.id, key) for key in (request.source, request.target)]
+    async with turn(storage, prefixes):
+        return await _Rename(storage, request).run()
 
 
 class _Rename:
-    def __init__(self, renames: Renames, request: RenameRequest) -> None:
-        self._renames = renames
-        self._storage = renames.storage
-        self._tables = renames.storage.tables
+    def __init__(self, storage: Storage, request: RenameRequest) -> None:
+        self._storage = storage
+        self._tables = storage.tables
         self._request = request
         self._source = object_prefix(request.bucket.id, request.source)
         self._target = object_prefix(request.bucket.id, request.target)
@@ -218,7 +194,8 @@ class _Rename:
                     request.authorize(version, not newest)
                 if version.meta.needs_customer_key:
                     raise RenameRefused(Obstacle.CUSTOMER_KEY)
-                if version.has_data and may_hold_locks(request.bucket):
+                has_lock = may_hold_locks(request.bucket) or lock_of(version.attributes) != NO_LOCK
+                if version.has_data and has_lock:
                     try:
                         await check_removable(self._storage, self._source, version)
                     except ObjectLocked as error:
@@ -259,7 +236,8 @@ class _Rename:
             raise RenameRefused(Obstacle.EXISTS)
         survey.is_below = not survey.head.has_data
         may_expire = plan.expires_old_versions(request.bucket, request.target)
-        is_supported = self._renames.features.may_store(Feature.JOINED_HISTORIES)
+        features = self._storage.features
+        is_supported = features is None or features.may_store(Feature.JOINED_HISTORIES)
         if may_expire and self._keeps_versions and not is_supported:
             raise RenameRefused(Obstacle.OLDER_NODE)
 
@@ -334,7 +312,7 @@ class _Rename:
         copy = plan.copy_of(version, stamp, supersedes, self._now_us())
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)
-            copy = await storing.store(self._renames.encrypting)
+            copy = await storing.store()
         except ContentGone as error:
             if await self._is_live(self._source, version):
                 raise BlockMissing("the object's content was lost with damaged metadata") from error

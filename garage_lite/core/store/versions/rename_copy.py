@@ -8,8 +8,9 @@ again (see `copy.py`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import aclosing, asynccontextmanager
+from typing import Final
 
 from garage_lite.core.errors import BucketClosing, ContentGone
 from garage_lite.core.ids import DataId
@@ -28,6 +29,24 @@ from garage_lite.core.table.schema import Update
 
 Place = Callable[[VersionCommit], Awaitable[ObjectVersion]]
 """Commits a copy, and returns it as it was stored."""
+_ENCRYPTING: Final = b"encrypting"
+"""Content that is encrypted again passes through memory, so those copies take turns."""
+
+
+@asynccontextmanager
+async def turn(storage: Storage, names: Sequence[bytes]) -> AsyncIterator[None]:
+    """Wait until no other rename on this node holds one of the names, and hold them all."""
+    held = storage.held_by_renames
+    while other := next((held[name] for name in names if name in held), None):
+        await other.wait()
+    ended = asyncio.Event()
+    held.update(dict.fromkeys(names, ended))
+    try:
+        yield
+    finally:
+        for name in names:
+            held.pop(name, None)
+        ended.set()
 
 
 class VersionCopy:
@@ -49,8 +68,8 @@ class VersionCopy:
         self._copy = copy
         self._place = place
 
-    async def store(self, encrypting: asyncio.Lock) -> ObjectVersion:
-        """Return the copy once it is durable. `encrypting` is held while content is in memory.
+    async def store(self) -> ObjectVersion:
+        """Return the copy once it is durable.
 
         Raises ContentGone, VersioningChanged, and the errors of `DataWriter` and of `place`.
         """
@@ -59,7 +78,7 @@ class VersionCopy:
             return await self._commit(None)
         encryption = await shared_encryption(storage, bucket, origin)
         if encryption is None and origin.meta.encryption is not None:
-            async with encrypting:
+            async with turn(storage, [_ENCRYPTING]):
                 return await self._encrypt_again()
         if origin.kind is VersionKind.INLINE:
             content = await storage.tables.get(inline_row(bucket, origin.id))

@@ -7,15 +7,19 @@ import pytest
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.object_lock.retention import VersionLock, with_initial_lock
 from garage_lite.core.model.tags import from_attributes, initial_attributes
 from garage_lite.core.store.files import batch as batch_module
 from garage_lite.core.store.files.batch import Batch, Pair, overlap
+from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.store.versions.deleted import FIRST
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from tests.core.store.files.support import files_of
+from tests.core.store.versions.histories import Histories
 from tests.core.store.world import Bytes, World, pattern
 
 
@@ -23,6 +27,12 @@ from tests.core.store.world import Bytes, World, pattern
 async def w(tmp_path):
     async with World(tmp_path) as world:
         yield world
+
+
+async def other_bucket(w):
+    other = replace(w.bucket, id=BucketId(bytes(32)))
+    await w.keep_bucket(other)
+    return other
 
 
 def batch(w, target=None, *, is_move=True, **options):
@@ -41,8 +51,7 @@ def reasons(done):
 @pytest.mark.parametrize("encrypted", [False, True])
 @pytest.mark.parametrize("size", [0, 5, 5000])
 async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, size, encrypted):
-    other = replace(w.bucket, id=BucketId(bytes(32)))
-    await w.keep_bucket(other)
+    other = await other_bucket(w)
     headers, tags = (("x-amz-meta-mtime", "12.5"),), parse_tagging_header("a=b")
     attributes = initial_attributes(tags)
     body = Bytes(pattern(size))
@@ -65,8 +74,9 @@ async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, si
 async def test_a_move_records_the_upload_date_if_the_metadata_has_room(w, note_bytes):
     note = ("x-amz-meta-note", "x" * note_bytes)
     stored = await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"a"), (note,)))
-    await batch(w).run_files([Pair(b"a", b"b")])
-    headers = (await w.objects.head(w.bucket.id, b"b")).meta.headers
+    other = await other_bucket(w)
+    await batch(w, other).run_files([Pair(b"a", b"b")])
+    headers = (await w.objects.head(other.id, b"b")).meta.headers
     assert note in headers
     assert file_date_ms(headers, 0) == (stored.mtime_ms if note_bytes == 1 else 0)
 
@@ -86,6 +96,39 @@ async def test_a_folder_is_merged_in_batches_and_replaces_only_on_request(w, mon
     assert await contents(w) == {**merged, b"b/2": b"2"}
 
 
+async def test_a_folder_is_renamed_with_its_bin_over_the_quota(w, monkeypatch):
+    monkeypatch.setattr(batch_module, "BATCH_KEYS_MAX", 2)
+    w.versioning(Versioning.ENABLED)
+    h = Histories(w.storage, w.bucket)
+    histories = {b"1": [b"x", None], b"2": [b"1", b"2", b"three"], b"s/3": [b"y", None]}
+    for name, history in histories.items():
+        await h.write(b"a/" + name, *history)
+    w.quotas(1, 0)
+    done, after = batch(w), b""
+    while after is not None:
+        after = await done.run_folder(Pair(b"a/", b"b/"), after)
+    assert (done.files, done.size, done.problems) == (1, 5, [])
+    for name, history in histories.items():
+        assert (await h.contents(b"a/" + name), await h.contents(b"b/" + name)) == ([], history)
+    await done.run_files([Pair(b"b/1", b"c")])
+    assert reasons(done) == {"b/1": "gone"}
+
+
+@pytest.mark.parametrize("state", [Versioning.ENABLED, Versioning.SUSPENDED])
+async def test_a_move_to_another_bucket_leaves_all_versions_in_the_bin(w, state):
+    await w.put(b"a", b"null")
+    w.versioning(Versioning.ENABLED)
+    await w.put(b"a", b"current")
+    w.versioning(state)
+    files, other = files_of(w), files_of(w, await other_bucket(w))
+    assert not await files.check_move(b"a", other, b"a", replace=False)
+    assert await files.move(b"a", other, b"a", replace=False) == 7
+    h = Histories(w.storage, w.bucket)
+    assert await h.contents(b"a") == [b"null", b"current", None]
+    deleted, _ = await files.deleted(b"", FIRST, Search(""))
+    assert [each.version.key for each in deleted] == [b"a"]
+
+
 async def test_moving_a_folder_up_never_overwrites_its_own_files(w):
     await w.put(b"a/a/a/x", b"inner")
     await w.put(b"a/a/x", b"outer")
@@ -96,10 +139,9 @@ async def test_moving_a_folder_up_never_overwrites_its_own_files(w):
 
 
 @pytest.mark.parametrize(
-    ("moment", "reason", "left"),
-    [("before", "changed", {b"a": b"new"}), ("after", "kept", {b"a": b"new", b"b": b"old"})],
+    ("moment", "reason", "copied"), [("before", "changed", {}), ("after", "kept", {b"b": b"old"})]
 )
-async def test_a_source_that_is_overwritten_meanwhile_stays(w, monkeypatch, moment, reason, left):
+async def test_a_source_that_is_overwritten_meanwhile_stays(w, monkeypatch, moment, reason, copied):
     await w.put(b"a", b"old")
     copy = w.copies.copy_object
 
@@ -111,9 +153,11 @@ async def test_a_source_that_is_overwritten_meanwhile_stays(w, monkeypatch, mome
             await copy(request)
 
     monkeypatch.setattr(w.copies, "copy_object", copy_with_a_writer)
-    done = batch(w)
+    done = batch(w, other := await other_bucket(w))
     await done.run_files([Pair(b"a", b"b")])
-    assert (done.files, reasons(done), await contents(w)) == (0, {"a": reason}, left)
+    assert (done.files, reasons(done), await contents(w)) == (0, {"a": reason}, {b"a": b"new"})
+    w.bucket = other
+    assert await contents(w) == copied
 
 
 async def test_a_failed_copy_keeps_the_source_and_stops(w, monkeypatch):
@@ -122,7 +166,7 @@ async def test_a_failed_copy_keeps_the_source_and_stops(w, monkeypatch):
 
     await w.put(b"a", b"1")
     monkeypatch.setattr(w.copies, "copy_object", fail)
-    done = batch(w)
+    done = batch(w, await other_bucket(w))
     await done.run_files([Pair(b"a", b"b")])
     assert (done.stopped, reasons(done), await contents(w)) == (True, {"a": "error"}, {b"a": b"1"})
 

@@ -14,7 +14,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.thumbnails import read_thumbnail, store_thumbnail
-from garage_lite.core.store.versions.rename import Renames
+from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
@@ -123,7 +123,7 @@ async def test_those_of_all_versions_follow_a_rename(w: World, is_encrypted: boo
         await store(w, await w.objects.put(request), jpeg(seed))
     blocks = w.stored()
     w.quotas(1, None)
-    await Renames(w.storage, None).rename(RenameRequest(w.bucket, KEY, b"new", authorize=None))
+    await rename(w.storage, RenameRequest(w.bucket, KEY, b"new", authorize=None))
     assert (await w.left()).pages == 4
     versions = (await Listing(w.tables).versions(w.bucket.id)).entries
     assert [await read(w, b"new", each.version_id) for each in versions] == [jpeg(1), jpeg(0)]

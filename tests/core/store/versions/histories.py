@@ -11,8 +11,8 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.store.versions.rename import Renamed, Renames
-from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRequest
+from garage_lite.core.store.versions.rename import Renamed, check_rename, rename
+from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
 from garage_lite.core.store.versions.scan import START, page_after
 from tests.core.store.world import Bytes
 
@@ -29,11 +29,11 @@ class Seen(NamedTuple):
 
 
 class Histories:
-    def __init__(self, storage: Storage, features: Any, bucket: Bucket) -> None:
+    def __init__(self, storage: Storage, bucket: Bucket) -> None:
         self.bucket = bucket
         self.objects = Objects(storage)
         self.listing = Listing(storage.tables)
-        self.renames = Renames(storage, features)
+        self.storage = storage
 
     async def write(self, key: bytes, *contents: bytes | None, **options: Any) -> None:
         """Write the contents in turn. None deletes the key."""
@@ -76,8 +76,12 @@ class Histories:
 
     async def rename(self, source: bytes = OLD, target: bytes = NEW, **options: Any) -> Renamed:
         request = RenameRequest(self.bucket, source, target, **{"authorize": None, **options})
-        return await self.renames.rename(request)
+        return await rename(self.storage, request)
 
     async def obstacle(self, target: bytes = NEW, replace: bool = False) -> Obstacle | None:
         request = RenameRequest(self.bucket, OLD, target, replace, authorize=None)
-        return await self.renames.obstacle(request)
+        try:
+            await check_rename(self.storage, request)
+        except RenameRefused as refused:
+            return refused.obstacle
+        return None

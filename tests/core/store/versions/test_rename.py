@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -46,18 +47,11 @@ HISTORY = [LARGE, b"small", None, b"", OTHER]
 EXPIRY = [{"id": "bin", "enabled": True, "noncurrent_days": 30}]
 
 
-class Features:
-    has_older_node = False
-
-    def may_store(self, _feature):
-        return not self.has_older_node
-
-
 @pytest.fixture
 def h(w: World, monkeypatch) -> Histories:
     monkeypatch.setattr(rename, "PAGE_VERSIONS", 2)
     w.versioning(Versioning.ENABLED)
-    return Histories(w.storage, Features(), w.bucket)
+    return Histories(w.storage, w.bucket)
 
 
 def change(h: Histories, **fields) -> None:
@@ -147,9 +141,9 @@ async def test_histories_are_joined_and_expire_no_earlier(w, h, here, there, joi
     is_replaced = here[-1] is not None and there[-1] is not None
     if is_replaced:
         assert await refusal(h) is Obstacle.EXISTS
-    h.renames.features.has_older_node = True
+    w.storage.features = SimpleNamespace(may_store=lambda _: False)
     assert await refusal(h, replace=True) is Obstacle.OLDER_NODE
-    h.renames.features.has_older_node = False
+    w.storage.features = None
     await h.rename(replace=is_replaced)
     assert await h.contents(NEW) == joined
     await h.rename(NEW, b"third")
