@@ -406,7 +406,7 @@ def thumbnail_of(attributes: LwwMap[Any]) -> Thumbnail | None:
 
 def may_have_thumbnail(data: bytes) -> bool:
     """Return False if an encoded version has never had a thumbnail, without decoding it."""
-    return _THUMBNAIL_BYTES in data
+    return data.find(_THUMBNAIL_BYTES) >= 0
 
 
 def without_thumbnail(attributes: LwwMap[Any]) -> LwwMap[Any]:

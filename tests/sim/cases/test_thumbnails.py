@@ -8,15 +8,20 @@ import random
 import pytest
 from blake3 import blake3
 
-from garage_lite.core.errors import DiskFull, NotAllowedHere, NotFound, Unavailable
+from garage_lite.core.errors import DiskFull, NotAllowedHere, NotFound, ObjectLocked, Unavailable
 from garage_lite.core.findings import Severity
 from garage_lite.core.model.block_lists import BlockRef
+from garage_lite.core.model.lifecycle import build_document
+from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
+from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.vault import VAULT_RULE
 from garage_lite.core.store.objects.thumbnails import read_thumbnail, store_thumbnail
+from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Phase
 from garage_lite.core.workers.block.presence import missing_blocks
 from tests.sim.cases import limited_space
-from tests.sim.cases.scripted import BUCKET, at, get, put, run_on
+from tests.sim.cases.scripted import BUCKET, VERSIONED, at, get, put, run_on
 from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.convergence import raw_rows
@@ -185,3 +190,51 @@ def test_a_full_disk_refuses_it_and_keeps_nothing() -> None:
         assert in_use(cluster) == before
 
     limited_space.simulate(test, nodes=1)
+
+
+def test_it_stays_with_a_version_that_a_vault_has_locked() -> None:
+    async def create(node):
+        made = await node.buckets.create(global_alias="vault", object_lock=True)
+        await node.buckets.set_object_lock(made, DefaultRetention(LockMode.COMPLIANCE, 5))
+        rules = build_document([{"id": VAULT_RULE, "enabled": True, "abort_days": 7}])
+        await node.buckets.configure(made, {"lifecycle": rules})
+        return await node.catalog.find("vault")
+
+    async def test(cluster: Cluster) -> None:
+        vault = await at(cluster, 0, create)
+        version = await put(cluster, 0, b"x" * 5000, None, vault)
+        where = vault, KEY, version.version_id
+        await asyncio.gather(
+            store(cluster, 0, version, bucket=vault),
+            at(cluster, 1, lambda node: node.objects.set_legal_hold(*where, True)),
+        )
+        await at(cluster, 1, lambda node: node.objects.delete(vault, KEY))
+        with pytest.raises(ObjectLocked):
+            await at(cluster, 1, lambda node: node.objects.delete(*where))
+        await fast_forward(900)
+        kept = await at(cluster, 2, lambda node: node.objects.head(vault.id, *where[1:]))
+        assert lock_of(kept.attributes) == lock_of(version.attributes)._replace(legal_hold=True)
+        image = await at(cluster, 2, lambda node: read_thumbnail(node.storage, vault.id, KEY, kept))
+        assert (image, in_use(cluster)) == (IMAGE, {(2, 2)})
+
+    run_on(test, round_trip=0.02)
+
+
+@pytest.mark.parametrize("bucket", [BUCKET, VERSIONED])
+def test_emptying_and_deleting_a_bucket_frees_them(bucket) -> None:
+    async def remove(node):
+        emptying = Emptying(node.buckets, node.listing, node.objects, node.uploads, bucket)
+        position = EmptyingPosition(Phase.UPLOADS)
+        while position is not None:
+            position = await emptying.step(position)
+        await node.buckets.delete(bucket.id)
+
+    async def test(cluster: Cluster) -> None:
+        for size in 5000, 10, 20:
+            version = await put(cluster, 0, b"x" * size, None, bucket)
+            await store(cluster, 1, version, jpeg(size), bucket)
+        await at(cluster, 2, remove)
+        await fast_forward(900)
+        assert in_use(cluster) == {(0, 0)}
+
+    run_on(test, round_trip=0.02)

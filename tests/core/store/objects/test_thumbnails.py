@@ -48,9 +48,11 @@ async def copy(w: World, key: bytes, version_id=None, **options):
 
 async def test_a_thumbnail_changes_nothing_else(w: World) -> None:
     version = await w.put(KEY, pattern(2000))
+    events, w.storage.events = w.storage.events, None  # Storing it must not use them.
     before = await w.counters(), await Listing(w.tables).objects(w.bucket.id)
     thumbnail = await store(w, version)
     assert (await read(w), await listed(w)) == (IMAGE, [thumbnail])
+    w.storage.events = events
     assert (await w.counters(), await Listing(w.tables).objects(w.bucket.id)) == before
     now = await w.objects.head(w.bucket.id, KEY)
     assert now._replace(attributes=version.attributes) == version
