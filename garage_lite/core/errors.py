@@ -300,6 +300,8 @@ class Unavailable(NodeError):
 class QuorumNotReached(Unavailable):
     """Not enough nodes responded."""
 
+    has_offline_nodes = False
+
 
 class Undecided(Unavailable):
     """The outcome of an earlier write is not known yet. Try again."""
@@ -319,6 +321,11 @@ class StaleLayout(Unavailable):
 
 class Recovering(Unavailable):
     """This node is still checking or recovering its metadata with its peers."""
+
+
+STORAGE_LIMIT_REACHED = "storage limit reached: node"
+"""In the message of a DiskFull, this is all that tells another node of a limit, so it never
+changes."""
 
 
 class DiskFull(Unavailable):

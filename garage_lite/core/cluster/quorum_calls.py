@@ -132,9 +132,11 @@ class QuorumRound:
             good = left
         why = "; ".join(sorted({str(error) for error in self.failures.values()}))
         why = f" ({why})" if why else ""
-        return QuorumNotReached(
+        missed = QuorumNotReached(
             f"At most {good} of the {short.needed} required nodes responded{why}"
         )
+        missed.has_offline_nodes = "NotConnected" in map(_code, self.failures.values())
+        return missed
 
 
 def _code(error: Exception) -> str:

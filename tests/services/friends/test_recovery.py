@@ -226,6 +226,7 @@ async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pa
 
 
 @pytest.mark.parametrize("end", ["cancel", "restart", "power cut", "bug"])
+@pytest.mark.tier("medium")
 async def test_an_import_that_breaks_off_is_not_shown_as_complete(new_box, tmp_path, end):
     async def content(path):
         begun.set()

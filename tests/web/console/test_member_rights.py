@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from garage_lite.core.store.bucket_settings import SETTINGS
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.console.routes import MODULES
 from tests.e2e.browser import PASSWORD
@@ -70,6 +71,16 @@ def test_every_operation_and_route_has_a_rule():
     }
     expected = {name: level for level, names in levels.items() for name in names.split()}
     assert {name: route.access.name for name, route in ROUTES.items()} == expected
+
+
+def test_the_declarations_give_members_no_more():
+    rules = {name: each.members for name, each in OPERATIONS.items() if each.members}
+    assert rules.keys().isdisjoint(ADMIN_OPERATIONS.split())
+    when_full = {name for name, rule in rules.items() if rule.when_full}
+    removals = {"RemoveBucketAlias", "EmptyBucket", "DeleteBucket", "DeleteKey"}
+    assert when_full == {*removals, "SetBucketVersioning"}
+    changed = {each.json_name for each in SETTINGS if each.member_action}
+    assert changed == {"websiteConfig", "websiteCacheSeconds", "corsRules", "lifecycleRules"}
 
 
 def test_what_is_for_administrators_is_refused(home):

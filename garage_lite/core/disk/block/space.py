@@ -22,7 +22,12 @@ from garage_lite.core.block.space import (
     is_worth_compacting,
 )
 from garage_lite.core.disk.monitor import SmallState
-from garage_lite.core.errors import DiskFull, DiskUnavailable, InvalidArgument
+from garage_lite.core.errors import (
+    STORAGE_LIMIT_REACHED,
+    DiskFull,
+    DiskUnavailable,
+    InvalidArgument,
+)
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import wait_for_event
 
@@ -155,7 +160,7 @@ class StorageSpace:
     @property
     def limit_reached(self) -> str:
         return (
-            f"storage limit reached: node {self._name} may store at most {_size(self.limit or 0)}"
+            f"{STORAGE_LIMIT_REACHED} {self._name} may store at most {_size(self.limit or 0)}"
             " (see `garage-lite node limit`)"
         )
 

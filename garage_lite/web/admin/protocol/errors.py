@@ -63,10 +63,11 @@ CODES: Final[dict[type[core.GarageLiteError], str]] = {
 class AdminError(Exception):
     """An error as the Admin API reports it."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, cause: str | None = None) -> None:
         super().__init__(message)
         self.code = code
         self.message = message
+        self.cause = cause
 
     @property
     def status(self) -> int:
@@ -74,6 +75,7 @@ class AdminError(Exception):
 
     def as_json(self) -> dict[str, Any]:
         extra = self.message.as_json() if isinstance(self.message, CodedText) else {}
+        extra |= {"cause": self.cause} if self.cause else {}
         return {"code": self.code, "message": self.message, **extra}
 
     @property
@@ -101,6 +103,15 @@ def bad_request(message: str) -> AdminError:
     return AdminError("InvalidRequest", message)
 
 
+def _cause(error: core.GarageLiteError) -> str | None:
+    """Name a cause that the console explains in its own words, without node ids and commands."""
+    if isinstance(error, core.QuorumNotReached) and error.has_offline_nodes:
+        return "nodes_offline"
+    if isinstance(error, core.AccountQuotaExceeded):
+        return "account_quota"
+    return "storage_limit" if core.STORAGE_LIMIT_REACHED in error.message else None
+
+
 def as_admin_error(error: core.GarageLiteError | AdminError) -> AdminError:
     """Convert an error for an operator. Unlike an S3 client, the operator sees what failed inside
     the node."""
@@ -109,5 +120,5 @@ def as_admin_error(error: core.GarageLiteError | AdminError) -> AdminError:
     for kind in type(error).__mro__:
         code = CODES.get(kind)
         if code is not None:
-            return AdminError(code, error.message)
-    return AdminError("InternalError", error.message)
+            return AdminError(code, error.message, _cause(error))
+    return AdminError("InternalError", error.message, _cause(error))

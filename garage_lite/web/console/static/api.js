@@ -16,10 +16,7 @@ export class ApiError extends Error {
 
   get text() {
     if (this.coded?.messageCode) return serverText(this.message, this.coded);
-    // These messages are written for S3 clients, with node ids and commands.
-    if (/required nodes responded.* is not connected/.test(this.message)) return t("error.nodes_offline");
-    if (/storage limit reached: node/.test(this.message)) return t("error.storage_limit");
-    if (/exceed the account's quota/.test(this.message)) return t("error.account_quota");
+    if (hasText(`error.${this.coded?.cause}`)) return t(`error.${this.coded.cause}`);
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : serverText(this.message);

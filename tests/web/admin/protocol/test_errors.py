@@ -1,0 +1,34 @@
+"""Tests the causes from which the console chooses its own text for an error."""
+
+import pytest
+
+from garage_lite.core.cluster.quorum_calls import QuorumRound
+from garage_lite.core.errors import AccountQuotaExceeded, QuotaExceeded, Unavailable
+from garage_lite.core.layout.lookup import NodeSet
+from garage_lite.core.net.rpc.peers import NotConnected
+from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.web.admin.protocol.errors import as_admin_error
+from garage_lite.web.i18n import translate
+
+FROM_A_RELEASE = "storage limit reached: node attic may store at most 2 GB"
+
+
+@pytest.mark.parametrize(
+    ("failure", "cause"),
+    [
+        (NotConnected(), "nodes_offline"),
+        (PeerFailed("DiskFull", FROM_A_RELEASE, 503), "storage_limit"),
+        (PeerFailed("DiskFull", "disk full", 503), None),
+        (Unavailable("Its disk is not connected."), None),
+    ],
+)
+def test_a_missed_quorum_names_its_cause(failure, cause):
+    calls = QuorumRound([NodeSet(1, (b"a",), needed=1)], bool)
+    calls.add_failure(b"a", failure)
+    assert as_admin_error(calls.error()).as_json().get("cause") == cause
+    assert cause is None or "node" in translate("en", f"error.{cause}")
+
+
+def test_an_account_s_quota_is_told_from_a_bucket_s():
+    assert as_admin_error(AccountQuotaExceeded()).cause == "account_quota"
+    assert as_admin_error(QuotaExceeded()).cause is None
