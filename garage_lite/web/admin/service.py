@@ -131,7 +131,9 @@ class AdminEndpoint:
             return await self._route(request)
         except AdminError as error:
             return self._error(request, error)
-        except Exception:
+        except Exception as error:
+            if isinstance(error, ConnectionError) and has_left(request):
+                return web.Response(status=_CLIENT_CLOSED)
             log.exception("%s %s failed", request.method, redacted(request.path))
             details = AdminError(
                 "InternalError", "An internal error occurred. See the node's log for details."
@@ -382,8 +384,15 @@ CONNECTIONS_MAX: Final = 256
 STOP_SECONDS: Final = 1.5
 """Shutdown grace period of each port. These ports stop after the client listeners, and a node with
 two of them must stop within ten seconds."""
+_CLIENT_CLOSED: Final = 499
+"""The status of a request that its client has abandoned, as in nginx. It is never sent."""
 UNIX_SOCKET_MODE: Final = 0o220
 """As in Garage. Write permission on the socket allows a process to connect."""
+
+
+def has_left(request: web.BaseRequest) -> bool:
+    """Return whether the client's connection has ended, as after a cancelled transfer."""
+    return request.transport is None or request.transport.is_closing()
 
 
 class AdminServer(BoundedServer):
@@ -408,6 +417,10 @@ class AdminServer(BoundedServer):
         connection.request_started(request.content)
         try:
             return await self._handler(request)
+        except ConnectionError:
+            if not has_left(request):
+                raise
+            return web.Response(status=_CLIENT_CLOSED)  # aiohttp would log the error as ours
         finally:
             connection.request_finished()
             connection.set_deadline(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Final
@@ -15,9 +16,12 @@ from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.state.context import Handler, RequestContext, as_json
 from garage_lite.web.console.state.rights import principal_of
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_headers
+
+log = logging.getLogger(__name__)
 
 STALL_SECONDS_MAX: Final = 300
 """A browser that reads nothing for this long is disconnected."""
@@ -103,21 +107,25 @@ async def send_all(
     """Stream `content` as the response body, and close it in any case.
 
     If that fails midway, the connection is aborted, so that the client cannot mistake a truncated
-    body for a complete one.
+    body for a complete one. Only a failure of `content` is logged: browsers cancel downloads often.
     """
-    request = ctx.request
+    request, stall = ctx.request, None
     try:
         async with aclosing(content) as chunks:  # type: ignore[type-var]
             await response.prepare(request)
             async for chunk in chunks:
-                async with asyncio.timeout(STALL_SECONDS_MAX):
+                async with asyncio.timeout(STALL_SECONDS_MAX) as stall:
                     await response.write(chunk)
                 ctx.node.history.console_requests.sent_bytes += len(chunk)
         await response.write_eof()
     except BaseException as error:
+        has_stalled = stall is not None and stall.expired()
+        is_cancelled = has_stalled or (isinstance(error, ConnectionError) and has_left(request))
         if request.transport is not None:
             request.transport.abort()
         if isinstance(error, Exception):
+            if not is_cancelled:
+                log.exception("%s %s was aborted", request.method, request.path)
             raise ConnectionResetError("the response was interrupted") from error
         raise
     return response
