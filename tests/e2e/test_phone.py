@@ -4,6 +4,7 @@ import json
 import shutil
 import time
 from contextlib import closing
+from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import expect
@@ -139,3 +140,27 @@ def test_a_member_is_told_what_was_left_out_and_whose_quota_is_full(browser, pag
 def keys(visitor, bucket):
     found = visitor.ask("GET", f"/api/objects/{bucket}/sorted", search=".")["entries"]
     return sorted(each["key"] for each in found)
+
+
+def test_an_upload_link_leaves_out_dropped_system_files_and_folders(page, node, tmp_path):
+    own = new_member(node, "lea", createBucket=True, quota=100_000)
+    bucket = own.ask("POST", "/v2/CreateBucket", {"globalAlias": "leas"})["id"]
+    options = {"seconds": 900, "kind": "upload", "limitBytes": 9000}
+    link = own.ask("POST", f"/api/objects/{bucket}/links", options)
+    for name in ("IMG.JPG", "._IMG.JPG", "Thumbs.db", "b.txt", "a/c.txt"):
+        (tmp_path / "trip" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "trip" / name).write_bytes(b"x")
+    page.goto(f"http://127.0.0.1:{node.s3_port}{urlsplit(link['url']).path}")
+    devtools = page.context.new_cdp_session(page)
+    data = {
+        "items": [],
+        "files": [*map(str, (tmp_path / "trip").iterdir())],
+        "dragOperationsMask": 1,
+    }
+    for step in ("dragEnter", "dragOver", "drop"):
+        devtools.send("Input.dispatchDragEvent", {"type": step, "x": 50, "y": 50, "data": data})
+    expect(page.get_by_role("status")).to_have_text("Files sent: 2 / 2")
+    expect(page.get_by_text("System files that were left out: 2")).to_be_visible()
+    expect(page.get_by_text("A folder was not sent")).to_be_visible()
+    assert [key.partition("-")[0] for key in keys(own, bucket)] == ["IMG", "b"]
+    picture(page, "link-left-out")

@@ -158,3 +158,10 @@ def test_a_cycle_is_reported(back: str) -> None:
 def test_imports_that_cannot_be_checked_are_rejected(source: str) -> None:
     with pytest.raises(ValueError, match="unsupported import"):
         problems({"a.js": "", "b.js": source})
+
+
+def test_the_console_and_upload_links_leave_out_the_same_files(modules: dict[str, str]) -> None:
+    """The page of a link can't import the console's modules."""
+    link = (STATIC / "../../s3/links/static/upload.js").read_text(encoding="utf-8")
+    (rule,) = re.findall(r"const SYSTEM_FILE =\s+.*", modules["file-input.js"])
+    assert rule in link

@@ -6,7 +6,7 @@ import re
 from html import escape
 from typing import Final
 
-from garage_lite.core.errors import DiskFull, QuotaExceeded, StorageFailed
+from garage_lite.core.errors import AccountQuotaExceeded, DiskFull, QuotaExceeded, StorageFailed
 from garage_lite.core.model.access.settings import Block, blocks
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.service import Files
@@ -99,6 +99,8 @@ def explain(error: Exception, request: S3Request) -> HttpResponse:
 
 
 def _text_of(error: Exception, status: int) -> str:
+    if isinstance(error, AccountQuotaExceeded):
+        return "links.account_full"
     if isinstance(error, DiskFull | QuotaExceeded):
         return "links.no_space"
     if isinstance(error, StorageFailed):

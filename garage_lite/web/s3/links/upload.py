@@ -162,14 +162,15 @@ def _headers(request: S3Request, key: bytes) -> Headers:
 
 def _page(visit: Visit) -> HttpResponse:
     t, until = visit.pages.t, time_text(visit.pages.language, visit.link.expires_ms)
-    states = ("waiting", "sent", "interrupted", "retry", "summary")
+    states = ("waiting", "sent", "interrupted", "retry", "summary", "skipped", "folder")
     texts = " ".join(f'data-{name}="{t(f"links.upload_{name}")}"' for name in states)
     content = (
         f"<p>{t('links.upload_hint')}</p>"
         f'<p>{t("links.room")} <strong id="room">{_room(visit)}</strong></p>'
         f'<label class="button">{t("links.choose")}<input type="file" multiple></label>'
         f'<noscript><p class="error">{t("links.needs_script")}</p></noscript>'
-        f'<p role="status"></p><ul class="uploads" {texts}></ul>'
+        '<p role="status"></p><p id="skipped" aria-live="polite"></p>'
+        f'<ul class="uploads" {texts}></ul>'
         f"<small>{t('sharing.until', when=until)}</small><script>{UPLOAD_SCRIPT}</script>"
     )
     return visit.pages.page(t("links.upload_title"), content)

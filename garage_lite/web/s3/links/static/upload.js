@@ -3,6 +3,10 @@
 const list = document.querySelector("ul");
 const texts = list.dataset;
 let queue = Promise.resolve();
+let skipped = 0;
+
+// What operating systems put in folders by themselves, as in the console's file-input.js.
+const SYSTEM_FILE = /(^|\/)(\._[^/]*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini)$/i;
 
 const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
@@ -51,8 +55,13 @@ function enqueue(file, row) {
   });
 }
 
+/** Leave out system files and say so. A file that is chosen alone is always wanted. */
 function add(files) {
-  for (const file of files) enqueue(file, list.appendChild(element("li")));
+  for (const file of files) {
+    if (files.length > 1 && SYSTEM_FILE.test(file.name))
+      document.getElementById("skipped").textContent = `${texts.skipped} ${++skipped}`;
+    else enqueue(file, list.appendChild(element("li")));
+  }
 }
 
 document.querySelector("input").addEventListener("change", ({ target }) => {
@@ -62,5 +71,9 @@ document.querySelector("input").addEventListener("change", ({ target }) => {
 addEventListener("dragover", (event) => event.preventDefault());
 addEventListener("drop", (event) => {
   event.preventDefault();
-  add(event.dataTransfer.files);
+  const items = [...event.dataTransfer.items].filter(({ kind }) => kind === "file");
+  // A sandboxed page can't read what is in a folder.
+  const folders = items.filter((item) => item.webkitGetAsEntry()?.isDirectory);
+  add(items.filter((item) => !folders.includes(item)).map((item) => item.getAsFile()));
+  if (folders.length) document.getElementById("skipped").append(` ${texts.folder}`);
 });
