@@ -7,7 +7,7 @@ import pytest
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.services.backup.settings import _without_sessions
-from garage_lite.web.console.auth.account import ACCOUNT_NAME, SESSIONS_NAME
+from garage_lite.web.console.auth.account import ACCOUNT_NAME, SESSIONS_NAME, NodeAccount
 from garage_lite.web.console.auth.sessions import (
     DAY_SECONDS,
     NAMED_SESSIONS_MAX,
@@ -15,8 +15,10 @@ from garage_lite.web.console.auth.sessions import (
     LoginSession,
     Sessions,
 )
-from tests.web.console.auth.test_account import WHERE, Box
+from tests.sim.harness.files import SimFiles
+from tests.sim.harness.loop import SimEntropy
 
+WHERE = "/state"
 NOW = 1_800_000_000
 YEARS = 3650 * DAY_SECONDS
 
@@ -36,11 +38,17 @@ class Clock:
         self.running_s += int(days * DAY_SECONDS)
 
 
+class Box:
+    def __init__(self):
+        self.files, self.clock, self.entropy = SimFiles(), Clock(), SimEntropy(7)
+
+    def account(self):
+        return NodeAccount(self.files, WHERE, self.clock, self.entropy, hashing=None)
+
+
 @pytest.fixture
 def box():
-    found = Box()
-    found.clock = Clock()
-    return found
+    return Box()
 
 
 def stored(box, name):
