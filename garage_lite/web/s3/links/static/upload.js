@@ -75,5 +75,6 @@ addEventListener("drop", (event) => {
   // A sandboxed page can't read what is in a folder.
   const folders = items.filter((item) => item.webkitGetAsEntry()?.isDirectory);
   add(items.filter((item) => !folders.includes(item)).map((item) => item.getAsFile()));
-  if (folders.length) document.getElementById("skipped").append(` ${texts.folder}`);
+  if (folders.length)
+    document.getElementById("skipped").append(element("div", { textContent: texts.folder }));
 });
