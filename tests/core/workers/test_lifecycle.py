@@ -13,7 +13,9 @@ import pytest_asyncio
 
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.lifecycle import build_document
+from garage_lite.core.model.lifecycle import DAY_MS, build_document
+from garage_lite.core.store.versions.rename import rename
+from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.workers import lifecycle_scan
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import (
@@ -21,6 +23,8 @@ from garage_lite.core.workers.lifecycle_scan import (
     remove_noncurrent,
 )
 from garage_lite.core.workers.runtime.runner import WorkerState
+from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest
+from tests.core.store.world import Bytes
 from tests.core.workers.expiration import Expiring, rule
 
 
@@ -86,6 +90,20 @@ async def test_versions_are_hidden_not_lost(w: Expiring) -> None:
     assert await w.all_versions() == ["-k", "k", "k"]
     await w.later(1)
     assert await w.all_versions() == ["-k", "k", "k"], "a marker that hides something stays"
+
+
+async def test_a_file_that_a_rename_replaces_keeps_its_days(w: Expiring) -> None:
+    await w.switch(Versioning.ENABLED)
+    await w.rules(rule(noncurrent_days=5))
+    await w.fill("new")
+    long_ago = ImportOrigin(w.clock.now_ms() - 20 * DAY_MS)
+    await w.objects.put(PutRequest(w.settings, b"old", Bytes(b"x"), origin=long_ago))
+    request = RenameRequest(w.settings, b"old", b"new", replace=True, authorize=None)
+    await rename(w.objects.storage, request)
+    await w.later(4)
+    assert await w.all_versions() == ["new", "new"]
+    await w.later(2)
+    assert await w.all_versions() == ["new"]
 
 
 async def test_suspended_versioning_keeps_what_has_an_id(w: Expiring) -> None:

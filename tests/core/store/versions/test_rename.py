@@ -21,6 +21,8 @@ from garage_lite.core.model.lifecycle import (
     VersionSummary,
     build_document,
 )
+from garage_lite.core.model.notifications.rules import DOCUMENT as NOTIFICATION
+from garage_lite.core.model.notifications.rules import EventName, arn_of
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode, with_lock
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import IMPORTED, writer_of
@@ -36,6 +38,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.versions import rename
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused
+from garage_lite.services.transfer.mirror.source import LocalSource
 from tests.core.store.multipart.uploads import WHOLE, complete, put_all
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.versions.histories import NEW, OLD, Histories
@@ -105,6 +108,25 @@ async def test_a_restore_or_purge_sees_the_original_write(w: World, h: Histories
     (history,) = HistoryReader(before.mtime_ms + 1).feed(entries, is_last=True)
     assert action_for(history) is RestoreAction.KEEP
     assert not may_be_later(entries[0], before.mtime_ms + 1)
+
+
+async def test_notifications_and_mirrors_learn_of_the_change(w: World, h: Histories) -> None:
+    await h.write(OLD, b"old", b"current")
+    events = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]
+    rule = {"id": "all", "arn": arn_of("hook", "r"), "events": events, "prefix": "", "suffix": ""}
+    change(h, documents=h.bucket.documents.set(NOTIFICATION, {"rules": [rule]}, 1))
+    w.clock.us += DAY_MS * 1000
+    started_ms = w.clock.now_ms()
+    await h.rename()
+    ((queue, span),) = w.storage.events.state().spans.items()
+    queued = [w.storage.events.event_at(queue, position) for position in range(*span)]
+    assert [(one.name, one.key) for one in queued] == [
+        (EventName.COPY, NEW),
+        (EventName.DELETE, OLD),
+    ]
+    mirrored = LocalSource(w.storage, SimpleNamespace(bucket_by_id=bytes), h.bucket.id)
+    ((entry,),) = [each async for each in mirrored.listing()]
+    assert entry.key == "new" and entry.mtime_ms >= started_ms
 
 
 async def test_without_versioning_only_replace_replaces(w: World, h: Histories) -> None:
@@ -288,7 +310,7 @@ class Steps:
         return result, has_run
 
 
-@medium
+@pytest.mark.tier("slow")
 @pytest.mark.parametrize("state", [Versioning.ENABLED, Versioning.OFF])
 @pytest.mark.parametrize("write", ["put old", "put new", "delete old", "tag old"])
 async def test_a_write_at_any_step_is_not_lost(w, h, monkeypatch, state, write) -> None:
