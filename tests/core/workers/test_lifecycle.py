@@ -14,6 +14,7 @@ import pytest_asyncio
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, build_document
+from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest
 from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.workers import lifecycle_scan
@@ -23,7 +24,6 @@ from garage_lite.core.workers.lifecycle_scan import (
     remove_noncurrent,
 )
 from garage_lite.core.workers.runtime.runner import WorkerState
-from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest
 from tests.core.store.world import Bytes
 from tests.core.workers.expiration import Expiring, rule
 
