@@ -220,7 +220,7 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     with zipfile.ZipFile(io.BytesIO(client.call("GET", f"{at}/zip").body)) as archive:
         assert {each.date_time[:3] for each in archive.infolist()} == {(2025, 7, 14)}
     headers = client.call("GET", f"{at}/content", key="summer/IMG_2.txt").headers
-    assert "14 Jul 2025" in headers["last-modified"]
+    assert headers["x-amz-meta-mtime"] == f"{JULY}.000"
     page.reload()
     expect(page.locator(".bucket-head")).to_contain_text("2 files, 9 MB")
     expect(page.locator(".bucket-head")).not_to_contain_text("of old")

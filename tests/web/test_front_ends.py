@@ -179,6 +179,7 @@ def test_ranges_and_conditions(home, asked, status, bounds):
     assert same(ranges) == expected.get(status)
     for name, reply in replies.items() if bounds else ():
         assert reply.body == CONTENT[slice(*bounds)], name
+        assert status == 304 or reply.headers["x-amz-meta-mtime"] == "1000000000", name
         assert [reply.headers["etag"], reply.headers["last-modified"]] == [*known.values()], name
     if "Range" not in asked:  # A website ignores the range of a HEAD request, as Garage's does.
         heads = home.read("in/file", headers, "HEAD")

@@ -9,11 +9,13 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from garage_lite.core.model.file_dates import FILE_DATE_HEADER
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.objects.requests import ConditionOutcome, etag_matches
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
+    NAMES,
     Header,
     parse_http_date,
     parse_range,
@@ -25,6 +27,8 @@ _NOT_MODIFIED_KEEPS: Final = frozenset(
     ["etag", "last-modified", "cache-control", "expires", "vary"]
 )
 """Headers that a 304 response repeats (section 15.4.5)."""
+_KEPT: Final = ("content-encoding", FILE_DATE_HEADER)
+"""Last-Modified is the date of the upload, because a file's own date can't tell versions apart."""
 
 
 class Delivery(NamedTuple):
@@ -74,8 +78,12 @@ def _may_resume(validator: str | None, version: ObjectVersion) -> bool:
 
 def file_headers(version: ObjectVersion) -> list[tuple[str, str]]:
     """Return the headers that a download needs where the stored ones are not trusted."""
-    encoding = dict(version.meta.headers).get("content-encoding")
-    return validator_headers(version) + ([("Content-Encoding", encoding)] if encoding else [])
+    kept = [
+        (NAMES.get(name, name), value)
+        for name, value in version.meta.headers
+        if name in _KEPT and value.isascii() and value.isprintable()
+    ]
+    return validator_headers(version) + kept
 
 
 def attachment(name: str) -> str:
