@@ -32,13 +32,15 @@ def create(node, name, *keys):
     return client, at, at.rpartition("/")[2]
 
 
-def test_a_person_gets_a_space_and_folders(page, node):
-    _, _, bucket = create(node, "family", f"{SCHOOL}/a", "Why?/inside/b")
+def test_a_person_gets_a_space_and_folders(watched, node):
+    page, seen = watched
+    seen.tolerated.append("/v2/AllowBucketAccount")
+    client, _, bucket = create(node, "family", f"{SCHOOL}/a", "Why?/inside/b")
     node.asked("SetBucketVersioning", {"bucketId": bucket, "enabled": True})
     dialog = page.get_by_role("dialog")
 
     def grants():
-        found = node.asked("GetAccountInfo", {"name": "Zoé"})["grants"]
+        found = client.call("GET", "/v2/GetAccountInfo", name="Zoé").json["grants"]
         return {
             (g["bucketName"], g["folder"], g["access"], g.get("permanentDelete")) for g in found
         }
@@ -82,7 +84,7 @@ def test_a_person_gets_a_space_and_folders(page, node):
 
 
 def test_a_new_key_deletes_permanently_only_if_that_is_ticked(page, node):
-    _, _, bucket = create(node, "phone")
+    client, _, bucket = create(node, "phone")
     page.goto(f"{node.url}/#/buckets/{bucket}/access")
     press(page, "New key for this bucket")
     press(page, "Done")
@@ -97,7 +99,7 @@ def test_a_new_key_deletes_permanently_only_if_that_is_ticked(page, node):
     look(page, "keys")
     with page.expect_response("**/v2/AllowBucketKey"):
         permanent.check()
-    (key,) = node.asked("GetBucketInfo", {"id": bucket})["keys"]
+    (key,) = client.call("GET", "/v2/GetBucketInfo", id=bucket).json["keys"]
     assert key["permissions"] == {"read": True, "write": True, "owner": False}
     write.uncheck()
     expect(permanent).not_to_be_checked()
@@ -106,7 +108,7 @@ def test_a_new_key_deletes_permanently_only_if_that_is_ticked(page, node):
 def test_the_console_makes_no_second_folder_that_looks_the_same(page, node, tmp_path):
     client, at, bucket = create(node, "names", f"{SCHOOL}/a", "other/b", "c")
     top, names = f"{node.url}/#/buckets/{bucket}/files", page.locator(".name-cell")
-    page.goto(f"{top}?at={quote('names/École')}")
+    page.goto(f"{top}?at={quote('names/École/')}")
     expect(names).to_have_text(["a"])
     page.goto(top)
     press(page, "New folder")
