@@ -55,6 +55,28 @@ def test_disabling_ends_logins_keys_and_links_also_on_a_node_that_was_down(tmp_p
         assert b"Only admin can log in" in ann.call("GET", "/login").body
 
 
+def test_a_private_space_is_made_with_a_node_down_and_holds_there(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with process_cluster(tmp_path, count=3) as cluster:
+        cluster.start()
+        first, second, third = cluster.nodes
+        third.kill()
+        create = ("account", "create", "--space", "own", "--quota", "5kB", "--keep-versions")
+        assert "own  (keeps versions)" in first.cli(*create, "ann")
+        with pytest.raises(AssertionError, match="BucketAlreadyExists"):
+            second.cli(*create, "bob")
+        assert "bob" not in second.cli("account", "list")
+        key = second.asked("CreateKey", {"account": "ann"})
+        third.start()
+        cluster.until(lambda: third.connections() == 2)
+        signer = Signer(third.host, key["accessKeyId"], key["secretAccessKey"], REGION)
+        with closing(Client(third.endpoint, signer)) as client:
+            version = client.call("PUT", "own", "a", body=bytes(3000)).headers["x-amz-version-id"]
+            assert client.call("DELETE", "own", "a").status == 204
+            assert client.call("DELETE", "own", "a", f"versionId={version}").status == 403
+            assert client.call("PUT", "own", "b", body=bytes(3000)).status == 403
+
+
 def test_with_one_of_two_nodes_down_people_log_in_and_errors_name_the_node(tmp_path, monkeypatch):
     monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
     with process_cluster(tmp_path, count=2, copies=2) as cluster:

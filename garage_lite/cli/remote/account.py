@@ -57,7 +57,7 @@ async def allow(context: Context, api: Api) -> None:
     for grant in account["grants"] if levels else ():
         if any(_overrides(other, grant) for other in account["grants"]):
             print(
-                f"Warning: {_access(grant)} on {printable(_place(grant))} has no effect, because"
+                f"Warning: the grant on {printable(_place(grant))} has no effect, because"
                 " the account can do more in a folder above or in the whole bucket.",
                 file=sys.stderr,
             )
@@ -184,8 +184,9 @@ def _keeping(context: Context) -> dict[str, Any]:
     return {"permanentDelete": False} if context.values.get("keep_versions") else {}
 
 
-def _access(grant: dict[str, Any]) -> str:
-    return str(grant["access"]) + ("" if grant.get("permanentDelete", True) else ",keep-versions")
+def _grant_row(grant: dict[str, Any]) -> Row:
+    note = "" if grant.get("permanentDelete", True) else "  (keeps versions)"
+    return grant["access"], _place(grant) + note
 
 
 def _quota(context: Context) -> dict[str, Any]:
@@ -225,7 +226,7 @@ def _print(account: dict[str, Any]) -> None:
         used = "unknown" if account["usedBytes"] is None else format_size(account["usedBytes"])
         rows.append(("Quota:", f"{format_size(account['quota'])} (used: {used})"))
     print_table(rows)
-    rows = [(_access(each), _place(each)) for each in account["grants"]]
+    rows = [_grant_row(each) for each in account["grants"]]
     print_section("BUCKETS AND FOLDERS", ("Access", "Path"), rows)
     rows = [(each["accessKeyId"], each["name"]) for each in account["keys"]]
     print_section("ACCESS KEYS", ("ID", "Name"), rows)

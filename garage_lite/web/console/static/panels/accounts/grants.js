@@ -10,7 +10,6 @@ import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { typedFolder } from "../bucket/browser/folder-names.js";
 import { FolderPicker } from "../bucket/browser/folder-picker.js";
-import { nameOf } from "../bucket/name.js";
 import { allow, deny, describeGrant, LevelFields, placeOf } from "./levels.js";
 
 const LABELS = { bucket: "keys.grant_bucket", folder: "people.folder" };
@@ -37,7 +36,8 @@ function NewGrant({ name, close, reload }) {
   const result = useQuery(() => read("ListBuckets"), []);
   const [chosen, setPlace] = useState(null);
   const [typed, setTyped] = useState("");
-  const [first] = [...(result.data ?? [])].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  // The first bucket by name could be another person's private space.
+  const [first] = [...(result.data ?? [])].sort((a, b) => a.created.localeCompare(b.created));
   const place = chosen ?? (first && { bucket: first.id, folder: "" });
   const info = useQuery(async () => place && read("GetBucketInfo", { id: place.bucket }), [place?.bucket]);
   const submit = async (fields) => {
