@@ -28,6 +28,8 @@ CREATOR: Final = "account"
 NAME_CHARS_MAX: Final = 128
 _EXTENDED: Final = "grant:"
 """Precedes the place of an extended grant in `Account.settings`."""
+MOVING: Final = "moving:"
+"""Precedes a node's id in `Account.settings`."""
 _NO_GRANT: Final[Lww[str | None]] = Lww(-1, None)
 
 
@@ -56,6 +58,11 @@ class AccountGrant(NamedTuple):
         """Whether it needs Feature.EXTENDED_GRANTS. Older nodes don't know EDIT, and would read
         `*` and `?` in a folder's name as wildcards."""
         return self.level is Level.EDIT or "*" in self.folder or "?" in self.folder
+
+
+def _parts(place: str) -> tuple[BucketId, str]:
+    bucket, _, folder = place.partition("/")
+    return BucketId(bytes.fromhex(bucket)), folder
 
 
 def typed_name(text: str) -> str:
@@ -103,6 +110,8 @@ class Account:
     invitation     [SHA-256 of the code that sets the password, its expiry in ms]
     second_factor  see web/console/auth/second_factor.py
     grant:PLACE    the Level of an extended grant, which older nodes ignore here
+    moving:NODE    [[old place, new place], ...] for the granted folders that the node is moving.
+                   The old place's grant holds in both, so a revocation ends both at once.
     """
 
     name: str
@@ -143,15 +152,26 @@ class Account:
 
     def grants(self) -> Iterator[AccountGrant]:
         names = (name for name in self.settings.entries if name.startswith(_EXTENDED))
-        for place in sorted({*self.levels.entries, *(n.removeprefix(_EXTENDED) for n in names)}):
-            if (level := self._register(place).value) is not None:
-                bucket, _, folder = place.partition("/")
-                yield AccountGrant(BucketId(bytes.fromhex(bucket)), folder, Level(level))
+        places = {*self.levels.entries, *(name.removeprefix(_EXTENDED) for name in names)}
+        levels = {place: self._stored(place) for place in places}
+        for old, new in self._moves():
+            if (level := self._stored(old)) is not None and level.includes(levels.get(new)):
+                levels[new] = level
+        for place, level in sorted(levels.items()):
+            if level is not None:
+                yield AccountGrant(*_parts(place), level)
 
     def level(self, bucket: BucketId, folder: str = "") -> Level | None:
         """Return the level that was given for exactly this bucket or folder."""
-        value = self._register(f"{bucket.hex()}/{folder}").value
+        return self._stored(f"{bucket.hex()}/{folder}")
+
+    def _stored(self, place: str) -> Level | None:
+        value = self._register(place).value
         return None if value is None else Level(value)
+
+    def _moves(self) -> list[list[str]]:
+        names = (name for name in self.settings.entries if name.startswith(MOVING))
+        return [pair for name in names for pair in self.settings.get(name) or ()]
 
     def grant_above(self, bucket: BucketId, folder: str) -> AccountGrant | None:
         """Return the highest grant on the bucket or on a folder that contains `folder`."""
@@ -193,9 +213,32 @@ class Account:
 
     def with_level(self, bucket: BucketId, folder: str, level: Level | None, stamp: int) -> Account:
         """Return the account with this level in exactly this bucket or folder, or with none."""
-        place, levels = f"{bucket.hex()}/{folder}", self.levels
+        place, own = f"{bucket.hex()}/{folder}", level
+        account = self
+        for old, new in self._moves():
+            moving = self._stored(old)
+            if place == old:  # The later timestamp wins over a concurrent `with_moved_grant`.
+                account = account._with_stored(new, self._stored(new), stamp)
+            elif place == new and moving is not None and moving.includes(level):
+                account = account._with_stored(old, level, stamp)
+                own = level if self._stored(new) else None
+        return account._with_stored(place, own, stamp)
+
+    def with_moved_grant(self, bucket: BucketId, old: str, new: str, *, keep: bool) -> Account:
+        """Return the account with the level of the folder `old` in `new`, and with `keep` in both.
+
+        The entries get the lowest timestamps that take effect, so a concurrent revocation wins.
+        """
+        source, target = f"{bucket.hex()}/{old}", f"{bucket.hex()}/{new}"
+        level, account = self._stored(source), self
+        if level is not None and level.includes(self._stored(target)):
+            account = self._with_stored(target, level, self._register(source).timestamp_us)
+        return account if keep or level is None else account._with_stored(source, None, 0)
+
+    def _with_stored(self, place: str, level: Level | None, stamp: int) -> Account:
+        levels = self.levels
         stamp = max(stamp, self._register(place).timestamp_us + 1)
-        if level is None or not AccountGrant(bucket, folder, level).is_extended:
+        if level is None or not AccountGrant(*_parts(place), level).is_extended:
             return replace(self, levels=levels.set(place, level and level.value, stamp))
         if levels.get(place) is not None:
             levels = levels.set(place, None, stamp)  # An older node must not give it any longer.

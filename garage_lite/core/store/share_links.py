@@ -11,6 +11,13 @@ undo a revocation. Each node therefore writes only settings of its own, all of o
 
 A node below feature level 3 reads only the first, so it never serves a link whose restrictions it
 does not know. `revoked` names links that other nodes created.
+
+For the same reason, a link's row keeps its first key. The node that renames a file or folder
+records the new keys of its links, whichever node created them, and the highest count wins:
+
+    "link-moves:NODE"       {id: [count of the link's moves, key, expires_ms]}
+
+An older node would serve such a link under the old name, so this needs `Feature.MOVED_LINKS`.
 """
 
 from __future__ import annotations
@@ -19,7 +26,7 @@ import hashlib
 import hmac
 import unicodedata
 from base64 import b32encode
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -31,6 +38,7 @@ from garage_lite.core.limits import (
     SHARE_LINK_BYTES_MAX,
     SHARE_LINK_PAGES,
     SHARE_LINKS_MAX,
+    SHARED_SETTING_BYTES_MAX,
 )
 from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, PUT_OBJECT
 from garage_lite.core.model.access.conditions import OPERATION, PREFIX
@@ -40,6 +48,8 @@ from garage_lite.core.store.settings import SharedSettings
 
 TOKEN_BYTES: Final = 16
 _BASIC, _EXTENDED = "links:", "shares:"
+_MOVES: Final = "link-moves:"
+_MOVES_BYTES_MAX: Final = SHARED_SETTING_BYTES_MAX - 100
 _BASIC_FIELDS: Final = 5
 _BASIC_LINKS_MAX: Final = 200
 """The limit of nodes below feature level 3. The revocations of that many links fit a setting."""
@@ -185,7 +195,14 @@ def _decoded(rows: list[Any]) -> _Links:
 def _valid(catalog: CatalogCache, rows: list[Any], now_ms: int) -> _Links:
     revoked = {name for document in _documents(catalog).values() for name, _ in document["revoked"]}
     found = (link for link in _decoded(rows) if _is_valid(catalog, link, revoked, now_ms))
+    if moves := list(catalog.settings(_MOVES).values()):
+        found = (link._replace(key=_latest_move(moves, link)[1]) for link in found)
     return sorted(found, key=lambda link: link.expires_ms)
+
+
+def _latest_move(documents: list[Any], link: ShareLink) -> tuple[int, str]:
+    name = link.id
+    return max([(0, link.key), *((*each[name][:2],) for each in documents if name in each)])
 
 
 class ShareLinks:
@@ -216,19 +233,44 @@ class ShareLinks:
         raise TooManyLinks(SHARE_LINKS_MAX if may_extend else _BASIC_LINKS_MAX)
 
     async def revoke(self, link: ShareLink, now_ms: int) -> None:
-        await self._revoke({link}, now_ms)
+        await self.revoke_each([link], now_ms)
 
     async def revoke_all(self, bucket: BucketId, now_ms: int) -> None:
         """Revoke the links of a bucket, also those that only a slow clock still accepts."""
         await self._catalog.ensure_fresh()
         if found := bucket_links(self._catalog, bucket, now_ms - _SKEW_MS):
-            await self._revoke(set(found), now_ms)
+            await self.revoke_each(found, now_ms)
 
-    async def _revoke(self, ended: set[ShareLink], now_ms: int) -> None:
+    async def revoke_each(self, links: Collection[ShareLink], now_ms: int) -> None:
+        ended = {link.token for link in links}
         async with self._lock:
             for name, document in _documents(self._catalog).items():
-                if found := [link for link in _decoded(document["links"]) if link in ended]:
+                if found := [link for link in _decoded(document["links"]) if link.token in ended]:
                     await self._change(self._revoking_setting(name), now_ms, ended=found)
+
+    def can_move(self, keys: Mapping[ShareLink, str], now_ms: int) -> bool:
+        """Return whether there is room to record these new keys."""
+        document = self._with_moves(self._settings.get(_MOVES + self._node), keys, now_ms)
+        return len(encode(0, [document])) <= _MOVES_BYTES_MAX
+
+    async def move(self, keys: Mapping[ShareLink, str], now_ms: int) -> None:
+        """Give links new keys. The caller checks that `Feature.MOVED_LINKS` may be stored."""
+        async with self._lock:
+            name = _MOVES + self._node
+            await self._settings.change(name, lambda old: self._with_moves(old, keys, now_ms))
+
+    def _with_moves(self, document: Any, keys: Mapping[ShareLink, str], now_ms: int) -> Any:
+        """Return a node's moves with these new ones, and without those that no link needs."""
+        existing, known = stored_ids(self._catalog), list(self._catalog.settings(_MOVES).values())
+        has_room = len(encode(0, [document])) <= _MOVES_BYTES_MAX // 2
+        moves = {
+            name: move
+            for name, move in (document or {}).items()
+            if name in existing or (has_room and now_ms < move[2] + _SKEW_MS)
+        }
+        for link, key in keys.items():
+            moves[link.id] = [_latest_move(known, link)[0] + 1, key, link.expires_ms]
+        return moves or None
 
     def _revoking_setting(self, name: str) -> str:
         """Return the setting that this node changes to end a link in the setting `name`."""
@@ -250,6 +292,11 @@ class ShareLinks:
                     _, revoked = self._current(document, now_ms)
                     if not revoked and all(end + _SKEW_MS < now_ms for end in ends):
                         await self._settings.set(name, None)
+            for name, document in self._catalog.settings(_MOVES).items():
+                if _node_of(name) in present and _node_of(name) != self._node:
+                    continue
+                if self._with_moves(document, {}, now_ms) is None:
+                    await self._settings.set(name, None)
 
     async def _change(
         self,
@@ -281,8 +328,8 @@ class ShareLinks:
             for name, until in document["revoked"]
             if name in existing or (has_room and now_ms < until + _SKEW_MS)
         }
-        valid = set(_valid(self._catalog, document["links"], now_ms))
-        return [link for link in _decoded(document["links"]) if link in valid], revoked
+        valid = {link.token for link in _valid(self._catalog, document["links"], now_ms)}
+        return [link for link in _decoded(document["links"]) if link.token in valid], revoked
 
 
 def _encoded(name: str, links: _Links) -> list[Any]:

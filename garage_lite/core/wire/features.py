@@ -45,6 +45,7 @@ class Feature(Enum):
     BLOCKS_IN_REQUESTS = 3, "Sending small blocks without a stream"
     SHARED_CIPHERTEXT = 3, "Restoring encrypted objects without rewriting them"
     JOINED_HISTORIES = 4, "Renaming to a name whose old versions expire"
+    MOVED_LINKS = 4, "Share links that follow a renamed file or folder"
     EXTENDED_GRANTS = 4, "Access without permanent deletion, or to a folder with * or ?"
     THUMBNAILS = 4, "Storing thumbnails"
 
