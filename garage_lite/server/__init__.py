@@ -7,6 +7,7 @@ host_names        gives the store and the other nodes this node's host names
 admin_context     builds the context of the admin operations
 alerts            connects the health check and its alerts to the node
 transfers         connects imports and mirrors to the node
+folder_jobs       connects the jobs on folders to the node
 auto_update       connects the updates to the console and the node
 dynamic_dns       connects the dynamic DNS service to the node
 node_admins       asks the nodes whether their own administrator can log in

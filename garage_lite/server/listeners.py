@@ -31,6 +31,7 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.alerts import add_alerts, monitoring
 from garage_lite.server.auto_update import add_auto_update
 from garage_lite.server.dynamic_dns import add_dynamic_dns
+from garage_lite.server.folder_jobs import add_folder_jobs
 from garage_lite.server.friends import add_friends
 from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
@@ -114,6 +115,7 @@ async def open_listeners(
     imports, mirrors = add_imports(node, admin), lazy_mirrors(node, mesh, admin)
     _add_services(admin, backups, https, mirrors)
     admin.services.add(CONSOLE_URL, console_listeners.url)
+    folder_jobs = add_folder_jobs(node, admin, s3, console.audit)
     add_node_admins(admin, console.account)
     alerts = await add_alerts(node, admin, dispatcher)
     dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
@@ -152,7 +154,7 @@ async def open_listeners(
         opened.set_result((measured, spans))
         if console_listeners.has_public_port:
             await https.get()
-        for service in (imports, dynamic_dns, auto_update):
+        for service in (folder_jobs, imports, dynamic_dns, auto_update):
             await stop.enter_async_context(service)
         await continue_restores(admin)
         _start_port_mapping(stop, admin)

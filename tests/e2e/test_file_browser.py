@@ -144,6 +144,9 @@ def test_rename_move_and_copy(page, node, client):
     confirm("in")
     expect(dialog).to_contain_text("Destination folder: /in/")
     confirm("Move")
+    expect(dialog).to_contain_text("1 file can’t be moved")
+    assert client.call("GET", f"{other}/content", key="in/a.txt").status == 404
+    confirm("Move the other files")
     expect(dialog).to_contain_text("1 file was not moved")
     expect(dialog).to_contain_text("3 files moved")
     look(page, "files-moved")

@@ -14,6 +14,7 @@
     high_water       records how far the metadata has come, to detect older metadata
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers, long jobs and repairs
+    folders/         moves, copies, deletions and restores of folders
     block/           workers that maintain blocks
     table/           workers that maintain metadata tables
 """

@@ -21,13 +21,15 @@ PERSONAL = """
     GET:/api/second-factor POST:/api/second-factor DELETE:/api/second-factor
     GET:/api/endpoints GET:/api/endpoints/sites GET:/api/endpoints/applications
     POST:/api/objects/{bucket}/folders/find
+    GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
     GET:/api/links DELETE:/api/links/{link}
 """
 READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/links"""
 WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
-    POST:/versions/restore POST:/versions/delete POST:/deleted/restore"""
+    POST:/versions/restore POST:/versions/delete POST:/deleted/restore
+    POST:/jobs POST:/jobs/preview"""
 ON_THUMBNAILS = "GET:/api/objects/{bucket}/thumbnail PUT:/api/objects/{bucket}/thumbnail"
 """objects/test_thumbnails.py checks who may use them."""
 ON_FILES = {
@@ -101,10 +103,14 @@ def on_file(visitor, name, bucket, folder):
     key = f"{folder}file"
     body = {"key": key, "version": "null", "size": 1, "seconds": 60, "etags": ["x"]}
     body |= {"items": [{"from": key, "to": key + "2"}]}
+    body |= {"kind": "move", "to": folder, "name": "file3"} if "/jobs" in path else {}
     body |= {} if path.endswith("restore") else {"keys": [key]}
     query = {"key": folder if "/zip" in path else key, "prefix": folder, "folder": folder}
     form = {"names": '["file"]'} if ROUTES[name].form else None
-    return visitor.call(method, path, None if method == "GET" else body, form=form, **query).status
+    answer = visitor.call(method, path, None if method == "GET" else body, form=form, **query)
+    if path.endswith("/jobs") and answer.status == 200:
+        visitor.ended(answer.json["job"])
+    return answer.status
 
 
 @pytest.mark.parametrize("name", ON_FILES)

@@ -36,6 +36,12 @@ class Visitor:
         assert answer.status == 200, answer
         return answer.json
 
+    def ended(self, job):
+        """Return a job on files once it has ended."""
+        while job["state"] == "running":
+            job = self.ask("GET", f"/api/jobs/{job['id']}", wait=1)
+        return job
+
     def log_in(self, name, password=PASSWORD, **more):
         return self.call("POST", "/login", form={"name": name, "password": password, **more})
 

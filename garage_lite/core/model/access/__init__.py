@@ -14,6 +14,7 @@ minio_rules what a statement also allows in MinIO
 identity    what an account, its keys, or a key with such a policy may do
 grants      the statements of a vault and of a key that is limited to a prefix
 presets     what a policy gives each key, and the edits that add and remove presets
+mentions    the policies and rules that a new name would affect
 exposure    the routes by which a bucket is public, and the switch for its policy
 settings    a bucket's stored policy, public access block and object ownership
 """

@@ -15,5 +15,7 @@ authorizes each operation itself, with the same table of implied actions as S3.
     bin         the rows of the bin, in bounded memory
     folder_names the existing folder that a typed name means
     ordering    sort orders and name matching
-    batch       copying or moving many files, with a report
+    selection   the keys that a request for several files means, and their new names
+    following   grants and links that follow a move
+    effects     who gains or loses access by a move or copy
 """

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from garage_lite.core.limits import LIST_KEYS_MAX
-from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.store.files.folder_names import FolderNames
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
@@ -77,22 +76,6 @@ class Listings(Scope):
         does. A page can be empty although it has a `next`. Raises AccessDenied."""
         scope = self.rights.listable(folder)
         return await shown_page(self.store.listing, self.bucket.id, scope, start, limit)
-
-    async def keys_below(
-        self, folder: bytes, after: bytes, limit: int, *, with_deleted: bool
-    ) -> tuple[list[bytes], bool]:
-        """Return the next keys of `list_below`, and whether more may follow the last of them.
-
-        `with_deleted` adds those in the folder's bin, if the principal may list them.
-        """
-        if not (with_deleted and self.rights.may_list(folder, LIST_VERSIONS, deep=True)):
-            files = await self.list_below(folder, after, limit)
-            return [entry.key for entry in files.entries], files.next is not None
-        self.rights.require_list(folder)
-        page = await self.store.listing.versions(
-            self.bucket.id, prefix=folder, key_marker=after, limit=limit
-        )
-        return [*dict.fromkeys(entry.key for entry in page.entries)], page.next is not None
 
     def require_walk(self, folder: bytes) -> None:
         """Raise AccessDenied unless the folder itself may be listed with its subfolders."""

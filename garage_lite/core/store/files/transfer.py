@@ -48,7 +48,7 @@ _CHANGES_VERSION: Final = (
 
 
 class Reason(StrEnum):
-    """Why a file was not copied or moved."""
+    """Why a file was not copied, moved or deleted."""
 
     GONE = "gone"
     CHANGED = "changed"
@@ -60,6 +60,9 @@ class Reason(StrEnum):
     TOO_LONG = "too_long"
     OLDER_NODE = "older_node"
     OVERLAP = "overlap"
+    DENIED = "denied"
+    NEWER = "newer"
+    """It was written after its deletion was confirmed."""
     QUOTA = "quota"
     ERROR = "error"
 
@@ -141,6 +144,16 @@ class Transfers(Scope):
         await self.authorize_copy(key, version, target, new_key, replace=replace)
         await self._copy(key, version, target, new_key, acl=None, replace=replace)
         return version.size
+
+    async def check_copy(self, key: bytes, target: Scope, new_key: bytes, *, replace: bool) -> None:
+        """Raise what `copy` would raise before it changes anything, apart from a lack of space."""
+        version = await self._source(key, new_key)
+        await self.authorize_copy(key, version, target, new_key, replace=replace)
+        if version.meta.needs_customer_key:
+            raise NotTransferred(Reason.CUSTOMER_KEY)
+        is_merged = key.endswith(b"/") and not version.size
+        if not (replace or is_merged) and await target._stored(new_key) is not None:
+            raise NotTransferred(Reason.EXISTS)
 
     async def move(
         self, key: bytes, target: Scope, new_key: bytes, *, replace: bool, deleted: bool = False

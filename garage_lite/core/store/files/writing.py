@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from garage_lite.core.errors import CallerError
+from garage_lite.core.errors import CallerError, PreconditionFailed
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.access.actions import PUT_OBJECT
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
-from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion
 from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
+from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
@@ -19,7 +21,7 @@ from garage_lite.core.store.objects.requests import ANY, Body, PutRequest, Write
 
 
 class Writing(Scope):
-    """Each method raises AccessDenied before it changes anything."""
+    """Each method but `delete_older` raises AccessDenied before it changes anything."""
 
     async def existing(self, keys: Sequence[bytes]) -> list[bool]:
         """Return for each key whether an upload would replace a file."""
@@ -85,3 +87,38 @@ class Writing(Scope):
         for key in keys:
             await self.authorize(self.rights.facts("DeleteObject", key))
         return await self.store.objects.delete_many(self.bucket, [DeleteKey(key) for key in keys])
+
+    async def delete_older(
+        self, keys: Sequence[bytes], time_ms: int, clock: int
+    ) -> list[NotTransferred | CallerError | None]:
+        """Delete the files that have not been written since a time, which `clock` gives by the
+        hybrid clock. Return what kept each one, which can be AccessDenied.
+
+        The bin shows them as one deletion.
+        """
+        bucket, objects = self.bucket, self.store.objects
+        outcomes: dict[bytes, NotTransferred | CallerError] = {}
+        wanted: list[DeleteKey] = []
+        for key, version in zip(keys, await objects.heads(bucket.id, keys), strict=True):
+            if not self.rights.permits(self.rights.facts("DeleteObject", key).load(version)):
+                outcomes[key] = not_yours()
+            elif version is not None and _is_written_after(version, time_ms, clock):
+                outcomes[key] = NotTransferred(Reason.NEWER)
+            elif version is not None:
+                # With versioning, a write in this very moment can only end up in the bin.
+                is_kept = bucket.versioning.value == Versioning.ENABLED
+                condition = None if is_kept else WriteCondition(if_version=version)
+                wanted.append(DeleteKey(key, condition=condition, job_ms=time_ms))
+        for each, result in zip(wanted, await objects.delete_many(bucket, wanted), strict=True):
+            if isinstance(result, CallerError):
+                is_changed = isinstance(result, PreconditionFailed)
+                outcomes[each.key] = NotTransferred(Reason.CHANGED) if is_changed else result
+        return [outcomes.get(key) for key in keys]
+
+
+def _is_written_after(version: ObjectVersion, time_ms: int, clock: int) -> bool:
+    """A conditional write has the clock value of its predecessor, and a rename keeps the date."""
+    stamp, renamed = version.timestamp, version.attributes.entries.get(RENAMED_FROM)
+    if renamed is not None:
+        return renamed.timestamp_us > clock
+    return stamp.clock > clock or (stamp.successor > 0 and version.mtime_ms > time_ms)

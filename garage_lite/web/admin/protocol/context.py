@@ -40,6 +40,7 @@ from garage_lite.web.admin.protocol.operation import AdminOperation
 
 if TYPE_CHECKING:
     from garage_lite.core.store.accounts import Accounts
+    from garage_lite.core.workers.folders.service import FolderJobs
 
 T = TypeVar("T")
 
@@ -181,6 +182,7 @@ DOMAIN: Final[ServiceKey[Lazy[Domain]]] = ServiceKey()
 MIRROR_STATES: Final[ServiceKey[Lazy[MirrorStates]]] = ServiceKey()
 UPDATE_HEALTH: Final[ServiceKey[Lazy[UpdateHealth]]] = ServiceKey()
 DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
+FOLDER_JOBS: Final[ServiceKey[Lazy[FolderJobs]]] = ServiceKey()
 ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
 """Returns the condition and the reason of each failing way to reach the owner."""
 HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()

@@ -34,7 +34,7 @@ _REPEAT_SECONDS: Final = 60
 _UNSAFE: Final = frozenset({"POST", "PUT", "DELETE"})
 _NOT_AUDITED: Final = re.compile(
     r"/language|/setup/(?!claim|restore).*|/api/pairing/(read|look|begin|confirm)|/api/objects/[^/]*/"
-    r"(content|present|thumbnail|uploads.*|zip.*)"
+    r"(content|present|jobs/preview|thumbnail|uploads.*|zip.*)"
 )
 
 

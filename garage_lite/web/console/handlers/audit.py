@@ -93,6 +93,11 @@ def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str
 
 def _moved(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return the sources of a copy or move, and its target: one name, or the first one's folder."""
+    if "kind" in fields:  # a job
+        path = "".join(each for each in map(fields.get, ("to", "name")) if isinstance(each, str))
+        named = {"to": path or "/"} if "to" in fields else {}
+        everything = fields.get("everything")
+        return named | {"folder": everything and (_mapping(everything).get("folder") or "/")}
     items = fields.get("items")
     if not isinstance(items, list) or not items:
         return {}
@@ -104,6 +109,8 @@ def _moved(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -> str | None:
     """Return which form of an action was requested, if its sentence depends on that."""
+    if action.endswith("/jobs") and fields.get("kind") in ("copy", "delete", "move", "restore"):
+        return str(fields["kind"])
     if action.endswith("/delete"):
         return next((name for name in ("file", "folder") if name in names), None)
     if fields.get("verb") in ("restart_box", "switch_off"):

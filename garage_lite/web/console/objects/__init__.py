@@ -7,7 +7,8 @@ and format, and leave the work and all access decisions to core/store/files/.
     thumbnails       storing and sending thumbnails
     recycle_bin      the deleted files and folders
     sorted_listing   sorting and searching a whole folder
-    move             copying, moving and renaming
+    jobs             moving, copying, deleting and restoring folders and selections
+    move             the earlier routes for moving and copying, which start such a job
     download         downloads and previews
     archive          zip archives of folders and selections
     uploads          single-request and resumable multipart uploads

@@ -65,6 +65,7 @@ DEFERRED_TEXTS: Final = (
     "exposure.",
     "factor.",
     "finder.",
+    "folders.",
     "friends.",
     "generations.",
     "gone.",

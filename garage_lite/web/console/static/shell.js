@@ -1,12 +1,12 @@
 // The application shell: the navigation, and the panel that the route selects.
-import { errorText } from "./api.js";
+import { errorText, request } from "./api.js";
 import { PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
 import { Notice, Spinner } from "./parts/status.js";
 import { Toasts } from "./parts/toasts.js";
 import { UploadList } from "./parts/upload-list.js";
 import { to, useRoute } from "./router.js";
-import { t } from "./texts.js";
+import { loadPanelTexts, t } from "./texts.js";
 import { user } from "./user.js";
 import { html, useEffect, useErrorBoundary, useState } from "./view.js";
 
@@ -31,8 +31,19 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1"><${LazyPanel} key=${name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
-      <div class="corner"><${Toasts} /><${UploadList} /></div>
+      <div class="corner"><${Toasts} /><${Jobs} /><${UploadList} /></div>
     </div>`;
+}
+
+/** Load the list of jobs on files once there is one. */
+function Jobs() {
+  const [{ JobList }, set] = useState({});
+  useEffect(() => {
+    const load = () => loadPanelTexts().then(() => import("./parts/folder-job.js")).then(set);
+    addEventListener("job-started", load);
+    request("/api/jobs").then((jobs) => jobs.length && load(), console.warn);
+  }, []);
+  return JobList && html`<${JobList} />`;
 }
 
 function skip(event) {

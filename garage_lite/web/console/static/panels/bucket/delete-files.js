@@ -1,59 +1,66 @@
-// Deletes files and whole folders in batches of up to a thousand, and shows the progress.
-import { request } from "../../api.js";
+// The dialog that deletes files and whole folders. The node counts them and does the work.
+import { useQuery } from "../../api.js";
+import { isClean, previewJob, useFolderJob } from "../../folder-jobs.js";
 import { Dialog } from "../../parts/dialog.js";
-import { ErrorNotice } from "../../parts/status.js";
+import { doneText, FolderJob, partiesText, Problems } from "../../parts/folder-job.js";
+import { ErrorNotice, Notice } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
-import { sanitizeName, t } from "../../texts.js";
-import { html, useRef, useState } from "../../view.js";
+import { bytes, sanitizeName, t } from "../../texts.js";
+import { html, useState } from "../../view.js";
 
-const KEYS = 100;
+const NAMES_SHOWN = 6;
 const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspended" };
 
-export function DeleteDialog({ bucket, names, close, changed }) {
-  const [gone, setGone] = useState(null);
+/** See browser/dialogs.js for `everything`, which stands in for the keys in `names`. */
+export function DeleteDialog({ bucket, names, everything, close, changed }) {
+  const fields = { kind: "delete", keys: names, everything };
+  const preview = useQuery(() => previewJob(bucket.id, fields), []);
   const [error, setError] = useState(null);
-  const stopped = useRef(false);
-  const folders = names.filter((name) => name.endsWith("/"));
-  const files = names.filter((name) => !name.endsWith("/"));
-  const leave = () => {
-    stopped.current = true;
-    close();
-  };
-  const run = async () => {
-    let deleted = 0;
-    const deleteBatch = async (body) => {
-      const response = await request(`/api/objects/${bucket.id}/delete`, { body });
-      if (response.failed.length)
-        throw new Error(`${response.failed[0].key}: ${response.failed[0].message}`);
-      setGone((deleted += response.deleted));
-      return response.more && !stopped.current;
-    };
-    setGone(0);
-    setError(null);
-    try {
-      for (let from = 0; from < files.length && !stopped.current; from += KEYS)
-        await deleteBatch({ keys: files.slice(from, from + KEYS) });
-      for (const folder of folders) while (!stopped.current && (await deleteBatch({ folder })));
-      toast(t("deleting.done", { n: deleted }));
-      leave();
-    } catch (failed) {
-      setError(failed);
-      setGone(null);
-    }
+  const [busy, setBusy] = useState(false);
+  const { job, start } = useFolderJob((ended) => {
     changed();
+    if (!isClean(ended)) return;
+    toast(doneText(ended));
+    close();
+  });
+  const run = async () => {
+    setBusy(true);
+    setError(null);
+    await start(bucket.id, fields).catch(setError);
+    setBusy(false);
   };
+  const title = t("deleting.title");
+  if (job)
+    return html`<${Dialog} title=${title} close=${close}><${FolderJob} job=${job} close=${close} /><//>`;
+  const folders = names.filter((name) => name.endsWith("/")).length;
   const what = [
-    files.length && t("deleting.files", { n: files.length }),
-    folders.length && t("deleting.folders", { n: folders.length }),
+    everything && t("folders.selected", { n: everything.count }),
+    names.length > folders && t("deleting.files", { n: names.length - folders }),
+    folders && t("deleting.folders", { n: folders }),
   ];
+  const listed = names
+    .slice(0, NAMES_SHOWN)
+    .map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`);
   return html`
-    <${Dialog} title=${t("deleting.title")} close=${leave}>
+    <${Dialog} title=${title} close=${close}>
       <p>${what.filter(Boolean).join(" ")} ${t(CONSEQUENCES[bucket.versioning] ?? "deleting.forever")}</p>
-      <ul class="names">${names.slice(0, 6).map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>
-      ${names.length > 6 && html`<p class="soft">${t("uploads.more", { n: names.length - 6 })}</p>`}
-      <${ErrorNotice} error=${error} />
-      <div class="actions"><button class="button" autofocus onClick=${leave}>${t("cancel")}</button>
-        <button class="button primary danger" disabled=${gone !== null} onClick=${run}>
-          ${gone === null ? t("delete") : t("deleting.gone", { n: gone })}</button></div>
+      ${listed.length > 0 && html`<ul class="names">${listed}</ul>`}
+      ${names.length > NAMES_SHOWN && html`<p class="soft">${t("uploads.more", { n: names.length - NAMES_SHOWN })}</p>`}
+      ${preview.data && html`<${Found} ...${preview.data} hasFolders=${Boolean(folders || everything)} />`}
+      <${ErrorNotice} error=${error ?? preview.error} />
+      <div class="actions"><button class="button" autofocus onClick=${close}>${t("cancel")}</button>
+        <button class="button primary danger" disabled=${busy} onClick=${run}>${t("delete")}</button></div>
     <//>`;
+}
+
+function Found({ hasFolders, complete, files, stays, ...found }) {
+  const names = partiesText(stays);
+  const total = complete ? "folders.total" : "folders.total_at_least";
+  return html`
+    ${hasFolders && html`<p class="soft">${t(total, { n: files, size: bytes(found.bytes) })}</p>`}
+    ${
+      found.failed > 0 &&
+      html`<${Notice} kind="warn">${t("folders.delete_obstacles", { n: found.failed })}<//><${Problems} ...${found} />`
+    }
+    ${names && html`<${Notice} kind="warn">${t("folders.still_shared", { names })}<//>`}`;
 }

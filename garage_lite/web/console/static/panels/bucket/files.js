@@ -1,4 +1,5 @@
 // The file browser of a bucket. Its parts are in browser/.
+import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
@@ -36,6 +37,7 @@ export function Tab({ bucket, query, reload }) {
     folder.reload();
     reload();
   };
+  useJobEnd(bucket.id, renew);
   const archive = async (top, keys) => {
     setPacking(true);
     await withToast(async () => {

@@ -12,7 +12,7 @@ const NAMES = ["bucket", "key", "token", "node", "file", "folder", "name"];
 
 /** Return an operation's name, or a route without its ids: "POST /api/objects/delete". */
 const actionOf = ({ action, details }) => details.operation
-  ?? action.replace(/(?<=\/api\/objects)\/[^/]+|(?<=\/api\/(sessions|links))\/(?!all$).+/, "");
+  ?? action.replace(/(?<=\/api\/objects)\/[^/]+|(?<=\/api\/(jobs|sessions|links))\/(?!all$).+/, "");
 
 function template(entry) {
   const action = actionOf(entry);

@@ -3,7 +3,7 @@ import { errorText, request } from "../../../api.js";
 import { toast } from "../../../parts/toasts.js";
 import { to } from "../../../router.js";
 import { useEffect } from "../../../view.js";
-import { baseName, isFolder, parentOf } from "./folder.js";
+import { baseName, parentOf } from "./folder.js";
 
 const PATHS_MAX = 100;
 
@@ -34,17 +34,6 @@ export async function uploadKeys(bucket, parent, files) {
     key: (targets.get(parentOf(path)) ?? parent) + baseName(path),
     file,
   }));
-}
-
-/** Return the {from, to} of a move into `parent`, with each folder going to the one that its name means. */
-export async function withExistingTargets(bucket, parent, items, isSameBucket) {
-  const pathOf = (item) => item.to.slice(parent.length);
-  const targets = await targetsOf(bucket, parent, items.map(pathOf).filter(isFolder));
-  return items.map((item) => {
-    const target = targets.get(pathOf(item));
-    // A folder can be renamed to another spelling of its own name.
-    return !target || (isSameBucket && target === item.from) ? item : { ...item, to: target };
-  });
 }
 
 /** If the folder in the address `isMissing`, go to the existing one that its name means. */

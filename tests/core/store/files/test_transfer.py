@@ -11,9 +11,9 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.object_lock.retention import VersionLock, with_initial_lock
 from garage_lite.core.model.tags import from_attributes, initial_attributes
-from garage_lite.core.store.files import batch as batch_module
-from garage_lite.core.store.files.batch import Batch, Pair, overlap
 from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.store.files.selection import Item, Selection
+from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.versions.deleted import FIRST
@@ -35,17 +35,15 @@ async def other_bucket(w):
     return other
 
 
-def batch(w, target=None, *, is_move=True, **options):
-    return Batch(files_of(w), files_of(w, target), is_move, **options)
-
-
 async def contents(w):
     page = await Listing(w.tables).objects(w.bucket.id)
     return {entry.key: await w.get(entry.key) for entry in page.entries}
 
 
-def reasons(done):
-    return {problem.key.decode(): problem.reason for problem in done.problems}
+async def refusal(transfer):
+    with pytest.raises(NotTransferred) as refused:
+        await transfer
+    return refused.value.reason
 
 
 @pytest.mark.parametrize("encrypted", [False, True])
@@ -58,9 +56,7 @@ async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, si
     await w.objects.put(
         PutRequest(w.bucket, b"a", body, headers, attributes=attributes, sse_s3=encrypted)
     )
-    done = batch(w, other)
-    await done.run_files([Pair(b"a", b"a")])
-    assert (done.files, done.size, done.problems) == (1, size, [])
+    assert await files_of(w).move(b"a", files_of(w, other), b"a", replace=False) == size
     assert await contents(w) == {}
     await w.cascade()
     w.bucket = other
@@ -75,43 +71,10 @@ async def test_a_move_records_the_upload_date_if_the_metadata_has_room(w, note_b
     note = ("x-amz-meta-note", "x" * note_bytes)
     stored = await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"a"), (note,)))
     other = await other_bucket(w)
-    await batch(w, other).run_files([Pair(b"a", b"b")])
+    await files_of(w).move(b"a", files_of(w, other), b"b", replace=False)
     headers = (await w.objects.head(other.id, b"b")).meta.headers
     assert note in headers
     assert file_date_ms(headers, 0) == (stored.mtime_ms if note_bytes == 1 else 0)
-
-
-async def test_a_folder_is_merged_in_batches_and_replaces_only_on_request(w, monkeypatch):
-    monkeypatch.setattr(batch_module, "BATCH_KEYS_MAX", 2)
-    before = {b"a/": b"", b"a/1": b"1", b"a/2": b"2", b"a/s/3": b"3", b"b/": b"", b"b/2": b"old"}
-    for key, content in before.items():
-        await w.put(key, content)
-    done, after = batch(w), b""
-    while after is not None:
-        after = await done.run_folder(Pair(b"a/", b"b/"), after)
-    assert (done.files, reasons(done)) == (2, {"a/2": "exists"})
-    merged = {b"b/": b"", b"b/1": b"1", b"b/2": b"old", b"b/s/3": b"3"}
-    assert await contents(w) == {b"a/2": b"2", **merged}
-    await batch(w, replace=True).run_folder(Pair(b"a/", b"b/"), b"")
-    assert await contents(w) == {**merged, b"b/2": b"2"}
-
-
-async def test_a_folder_is_renamed_with_its_bin_over_the_quota(w, monkeypatch):
-    monkeypatch.setattr(batch_module, "BATCH_KEYS_MAX", 2)
-    w.versioning(Versioning.ENABLED)
-    h = Histories(w.storage, w.bucket)
-    histories = {b"1": [b"x", None], b"2": [b"1", b"2", b"three"], b"s/3": [b"y", None]}
-    for name, history in histories.items():
-        await h.write(b"a/" + name, *history)
-    w.quotas(1, 0)
-    done, after = batch(w), b""
-    while after is not None:
-        after = await done.run_folder(Pair(b"a/", b"b/"), after)
-    assert (done.files, done.size, done.problems) == (1, 5, [])
-    for name, history in histories.items():
-        assert (await h.contents(b"a/" + name), await h.contents(b"b/" + name)) == ([], history)
-    await done.run_files([Pair(b"b/1", b"c")])
-    assert reasons(done) == {"b/1": "gone"}
 
 
 @pytest.mark.parametrize("state", [Versioning.ENABLED, Versioning.SUSPENDED])
@@ -129,15 +92,6 @@ async def test_a_move_to_another_bucket_leaves_all_versions_in_the_bin(w, state)
     assert [each.version.key for each in deleted] == [b"a"]
 
 
-async def test_moving_a_folder_up_never_overwrites_its_own_files(w):
-    await w.put(b"a/a/a/x", b"inner")
-    await w.put(b"a/a/x", b"outer")
-    done = batch(w, replace=True)
-    await done.run_folder(Pair(b"a/a/", b"a/"), b"")
-    assert reasons(done) == {"a/a/a/x": "overlap"}
-    assert await contents(w) == {b"a/a/a/x": b"inner", b"a/x": b"outer"}
-
-
 @pytest.mark.parametrize(
     ("moment", "reason", "copied"), [("before", "changed", {}), ("after", "kept", {b"b": b"old"})]
 )
@@ -153,41 +107,32 @@ async def test_a_source_that_is_overwritten_meanwhile_stays(w, monkeypatch, mome
             await copy(request)
 
     monkeypatch.setattr(w.copies, "copy_object", copy_with_a_writer)
-    done = batch(w, other := await other_bucket(w))
-    await done.run_files([Pair(b"a", b"b")])
-    assert (done.files, reasons(done), await contents(w)) == (0, {"a": reason}, {b"a": b"new"})
+    other = await other_bucket(w)
+    assert await refusal(files_of(w).move(b"a", files_of(w, other), b"b", replace=False)) == reason
+    assert await contents(w) == {b"a": b"new"}
     w.bucket = other
     assert await contents(w) == copied
 
 
-async def test_a_failed_copy_keeps_the_source_and_stops(w, monkeypatch):
+async def test_a_failed_copy_keeps_the_source(w, monkeypatch):
     async def fail(request):
         raise Unavailable("no quorum")
 
     await w.put(b"a", b"1")
     monkeypatch.setattr(w.copies, "copy_object", fail)
-    done = batch(w, await other_bucket(w))
-    await done.run_files([Pair(b"a", b"b")])
-    assert (done.stopped, reasons(done), await contents(w)) == (True, {"a": "error"}, {b"a": b"1"})
+    with pytest.raises(Unavailable):
+        await files_of(w).move(b"a", files_of(w, await other_bucket(w)), b"b", replace=False)
+    assert await contents(w) == {b"a": b"1"}
 
 
 async def test_a_locked_file_is_copied_but_not_moved(w):
     held = with_initial_lock(LwwMap(), VersionLock(legal_hold=True))
     await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"1"), attributes=held))
-    done = batch(w)
-    await done.run_files([Pair(b"a", b"b"), Pair(b"none", b"c")])
-    assert reasons(done) == {"a": "locked", "none": "gone"}
-    await batch(w, is_move=False).run_files([Pair(b"a", b"d")])
+    files = files_of(w)
+    assert await refusal(files.move(b"a", files, b"b", replace=False)) == "locked"
+    assert await refusal(files.move(b"none", files, b"c", replace=False)) == "gone"
+    await files.copy(b"a", files, b"d", replace=False)
     assert await contents(w) == {b"a": b"1", b"d": b"1"}
-
-
-async def test_the_quota_stops_a_copy(w):
-    for key in (b"a/1", b"a/2", b"a/3"):
-        await w.put(key, b"x")
-    w.quotas(None, 4)
-    done = batch(w, is_move=False)
-    await done.run_folder(Pair(b"a/", b"b/"), b"")
-    assert (done.files, done.stopped, reasons(done)) == (1, True, {"a/2": "quota"})
 
 
 @pytest.mark.parametrize(
@@ -197,9 +142,11 @@ async def test_the_quota_stops_a_copy(w):
         ([(b"a/", b"a/b/a/")], "into_itself", None),
         ([(b"a/", b"ab/")], None, None),
         ([(b"a", b"b"), (b"b", b"c")], "overlapping", None),
+        ([(b"a/", b"b/a/"), (b"b/", b"c/")], "overlapping", None),
         ([(b"x/a", b"a"), (b"y/a", b"a")], "overlapping", "overlapping"),
     ],
 )
 def test_impossible_requests_are_refused(pairs, within, across):
-    pairs = [Pair(*pair) for pair in pairs]
-    assert (overlap(pairs, True), overlap(pairs, False)) == (within, across)
+    chosen = Selection(tuple(Item(*pair) for pair in pairs))
+    assert chosen.refusal(is_same_bucket=True) == within
+    assert chosen.refusal(is_same_bucket=False) == across

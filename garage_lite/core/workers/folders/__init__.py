@@ -1,0 +1,8 @@
+"""Moves, copies, deletions and restores of folders and selections, as jobs that outlive a request
+and a restart. They act through `core/store/files/` for the person who asked.
+
+    record    what was asked, and how far it has come; the stored form
+    tasks     what each kind checks and does, one page of keys at a time
+    run       the phases of one job, with its retries
+    service   the jobs of a node: admission, fairness, storage and resumption
+"""

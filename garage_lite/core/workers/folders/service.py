@@ -1,0 +1,223 @@
+"""The jobs on folders of one node: which may start, whose turn it is, and their files.
+
+    folder-jobs/ID.json      a job that has not ended. The node resumes it when it starts.
+    folder-reports/ID.json   an ended job, until its owner closes it or newer ones displace it
+
+All active jobs advance together, a step at a time. One person's jobs take one turn at a time, so
+nobody waits for the whole of another person's job.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+from garage_lite.core.errors import InvalidArgument, OperationAborted, TooBusy
+from garage_lite.core.store.files.selection import overlap
+from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
+from garage_lite.core.workers.folders.run import Run
+from garage_lite.core.workers.folders.tasks import FolderServices
+from garage_lite.core.workers.runtime.job import Job, JobState
+from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.runner import WorkerRunner
+
+log = logging.getLogger(__name__)
+
+STEPS_MAX: Final = 2
+"""Maximum steps in progress on a node."""
+OWN_JOBS_MAX: Final = 4
+SHARED_JOBS_MAX: Final = 16
+"""Beyond this number of active jobs, only people who have none start one."""
+JOBS_MAX: Final = 32
+REPORTS_MAX: Final = 32
+
+
+class FolderJobs:
+    def __init__(
+        self,
+        services: FolderServices,
+        runner: WorkerRunner,
+        active: JobFiles,
+        ended: JobFiles,
+        on_end: Callable[[Record], None],
+    ) -> None:
+        self.services, self._runner, self._on_end = services, runner, on_end
+        self._active_files, self._ended_files = active, ended
+        self._records: dict[str, Record] = {}
+        self._runs: dict[str, Run] = {}
+        self._saved: dict[str, object] = {}
+        self._steps = asyncio.Semaphore(STEPS_MAX)
+        self._turns: dict[str, asyncio.Lock] = {}
+        self._has_ended = asyncio.Event()
+
+    async def load(self) -> FolderJobs:
+        """Read the records, and resume the jobs that have not ended. Raises OSError."""
+        ended, active = await self._ended_files.load(), await self._active_files.load()
+        records: list[Record] = []
+        for name, document in (active | ended).items():
+            try:
+                records.append(Record.unpack(document))
+            except (TypeError, ValueError, LookupError, AttributeError, InvalidArgument):
+                log.error("The record of the folder job %s is damaged and is dropped", name)
+                await self._remove(name, self._ended_files)
+                await self._remove(name, self._active_files)
+        for name in active.keys() & ended.keys():
+            await self._remove(name, self._active_files)
+        for record in sorted(records, key=lambda each: each.created_clock):
+            self._records[record.id] = record
+            if record.is_active:
+                record.was_interrupted = True
+                self._launch(record)
+        return self
+
+    def records(self) -> list[Record]:
+        """Return the active and the ended jobs, oldest first."""
+        return list(self._records.values())
+
+    def run_of(self, record: Record) -> Run | None:
+        return self._runs.get(record.id)
+
+    def draft(self, request: Request) -> Run:
+        """Return a job that has not started, to be checked and previewed."""
+        storage = self.services.storage
+        return Run(self.services, Record(storage.entropy.token(8).hex(), request, 0, 0))
+
+    def repeated(self, request: Request) -> Record | None:
+        """Return the person's active job that does the same, if there is one.
+
+        A second deletion is not the same, because it also means the files added since the first.
+        """
+        for each in (run.record for run in self._runs.values()):
+            is_same = each.request._replace(principal=request.principal) == request
+            if is_same and each.owner == request.principal.id and each.stop is None:
+                return None if request.kind is Kind.DELETE else each
+        return None
+
+    async def start(self, record: Record, patience: float = 0) -> None:
+        """Start a draft. Its record is stored on return, unless the disk refuses that.
+
+        Waits up to `patience` seconds for other jobs that are in its way. Raises OperationAborted,
+        TooBusy or Unavailable.
+        """
+        storage = self.services.storage
+        record.created_ms = storage.clock.now_ms()
+        record.created_clock = await storage.tables.timestamps.next_durable()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(patience):
+                while patience and self.hindrance(record.request) is not None:
+                    await self._has_ended.wait()
+        if (hindrance := self.hindrance(record.request)) is not None:
+            raise hindrance
+        self._records[record.id] = record
+        await self._launch(record).job.checkpoint()
+
+    def hindrance(self, request: Request) -> OperationAborted | TooBusy | None:
+        """Return the error that says why a job can't start beside the active ones, if it can't."""
+        others, places = [run.record.request for run in self._runs.values()], request.places()
+        for other in others:
+            pairs = [(names, other.places().get(bucket, [])) for bucket, names in places.items()]
+            if request.kind is other.kind is Kind.COPY:  # Both may read the same files.
+                pairs = [
+                    ([item.target for item in a.chosen.items], b.places().get(a.target, []))
+                    for a, b in ((request, other), (other, request))
+                ]
+            if any(overlap(*pair) for pair in pairs):
+                return OperationAborted(
+                    coded(
+                        "folder_job.overlap",
+                        "Files in this place are being moved, copied, deleted or restored. Wait"
+                        " until that has ended.",
+                    )
+                )
+        own = sum(other.principal.id == request.principal.id for other in others)
+        if own >= OWN_JOBS_MAX or len(others) >= (SHARED_JOBS_MAX if own else JOBS_MAX):
+            return TooBusy(
+                coded("folder_job.too_many", "Too many jobs are running. Wait until one has ended.")
+            )
+        return None
+
+    async def wait(self, record: Record, seconds: float) -> None:
+        """Return when the job has ended, or after this time."""
+        if (run := self._runs.get(record.id)) is not None and run.job.task is not None:
+            await asyncio.wait([run.job.task], timeout=seconds)
+
+    async def cancel(self, record: Record) -> None:
+        """Stop after the files that are being handled. What is done stays done."""
+        if (run := self._runs.get(record.id)) is not None:
+            run.cancel()
+            await run.job.checkpoint()
+
+    async def dismiss(self, record: Record) -> None:
+        """Forget an ended job."""
+        if not record.is_active and record.id in self._records:
+            del self._records[record.id]
+            await self._remove(record.id, self._ended_files)
+
+    def _launch(self, record: Record) -> Run:
+        run = self._runs[record.id] = Run(self.services, record, partial(self._turn, record.owner))
+        run.job = Job(
+            f"Folder {record.request.kind} {record.id}",
+            run.work,
+            partial(self._finish, run),
+            progress=run.progress,
+            save=partial(self._save, record),
+        )
+        self._runner.start_job(run.job)
+        return run
+
+    @asynccontextmanager
+    async def _turn(self, owner: str) -> AsyncIterator[None]:
+        async with self._turns.setdefault(owner, asyncio.Lock()), self._steps:
+            yield
+
+    async def _save(self, record: Record) -> None:
+        """A job that waits writes nothing, so that the disk can sleep."""
+        mark = (record.phase, record.passes, record.position, record.stop, record.done.keys)
+        if record.id in self._saved and self._saved[record.id] in (mark, None):
+            return
+        await self._active_files.save(record.id, record.pack())
+        if record.is_active and self._saved.get(record.id, mark) is not None:
+            self._saved[record.id] = mark
+
+    async def _finish(self, run: Run, state: JobState, error: str | None) -> None:
+        record = run.record
+        if error is not None:
+            record.stop, record.message = Stop.ERROR, error
+        if record.stop is not None:
+            state = JobState.CANCELED if record.stop is Stop.CANCELED else JobState.FAILED
+        log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
+        record.fates, self._saved[record.id] = {}, None
+        try:
+            await self._ended_files.save(record.id, record.pack() | {"state": state})
+        finally:
+            # Even without its report, the job must not run again.
+            await self._remove(record.id, self._active_files)
+            record.state = state
+            del self._runs[record.id], self._saved[record.id]
+            if all(each.record.owner != record.owner for each in self._runs.values()):
+                self._turns.pop(record.owner, None)
+            self._has_ended.set()
+            self._has_ended = asyncio.Event()
+            self._on_end(record)
+            while (oldest := self._displaced()) is not None:
+                await self.dismiss(oldest)
+
+    def _displaced(self) -> Record | None:
+        """Return the oldest report of the person who has most, if there are too many."""
+        ended = [each for each in self._records.values() if not each.is_active]
+        if len(ended) <= REPORTS_MAX:
+            return None
+        owner = Counter(each.owner for each in ended).most_common(1)[0][0]
+        return next(each for each in ended if each.owner == owner)
+
+    async def _remove(self, name: str, files: JobFiles) -> None:
+        try:
+            await files.remove(name)
+        except OSError as error:
+            log.error("The record of the folder job %s can't be removed: %s", name, error)

@@ -1,0 +1,87 @@
+// Starts and follows the jobs that move, copy, delete or restore files on the node.
+//
+// `fields` has `kind`, and either `keys` or `everything`: {folder, search, except}. See
+// objects/jobs.py for the others, and for what a job looks like.
+import { request } from "./api.js";
+import { useEffect, useRef, useState } from "./view.js";
+
+const RETRY_MS = 3000;
+/** The ids of the jobs that an open dialog shows. The list in the corner leaves them out. */
+export const inDialogs = new Set();
+
+export const isActive = (job) => job.state === "running";
+
+/** Whether the job did all that was asked, and there is nothing to report. */
+export const isClean = (job) => job.state === "finished" && !job.failed && !job.access.length;
+
+/** Return what a job would do. Throws if it can't start at all. */
+export async function previewJob(bucket, fields) {
+  const found = await request(`/api/objects/${bucket}/jobs/preview`, { body: fields });
+  if (found.refusal) throw new Error(found.refusal);
+  return found;
+}
+
+export const cancelJob = (job) => request(`/api/jobs/${job.id}/cancel`, { body: {} });
+
+export const dismissJob = (job) => request(`/api/jobs/${job.id}`, { method: "DELETE" });
+
+/** Tell the open lists that a job has changed files. */
+export const announceEnd = (job) => dispatchEvent(new CustomEvent("job-ended", { detail: job }));
+
+/** Call `changed` when a job in this bucket ends that no dialog shows. */
+export function useJobEnd(bucket, changed) {
+  const latest = useRef(changed);
+  latest.current = changed;
+  useEffect(() => {
+    const ended = ({ detail }) =>
+      [detail.bucketId, detail.toBucketId].includes(bucket) && latest.current();
+    addEventListener("job-ended", ended);
+    return () => removeEventListener("job-ended", ended);
+  }, [bucket]);
+}
+
+/**
+ * Return {job, start, reset}. `start(bucket, fields)` throws if the node refuses. `job` is then kept
+ * up to date, and `ended(job)` is called once. If the component goes away first, the job continues
+ * in the list in the corner.
+ */
+export function useFolderJob(ended) {
+  const [job, setJob] = useState(null);
+  const latest = useRef({});
+  Object.assign(latest.current, { ended });
+  useEffect(
+    () => () => {
+      latest.current.isGone = true;
+      release(latest.current.id);
+    },
+    [],
+  );
+  const follow = async (started) => {
+    let now = started;
+    while (isActive(now) && !latest.current.isGone) {
+      setJob(now);
+      try {
+        now = await request(`/api/jobs/${now.id}`, { query: { wait: 1 } });
+      } catch (error) {
+        if (error.status === 404) now = { ...now, state: "failed", stop: "unknown" };
+        else await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+      }
+    }
+    if (latest.current.isGone) return release(now.id);
+    setJob(now);
+    // The dialog has shown the outcome. If this fails, the next visit shows it again.
+    latest.current.id = null;
+    dismissJob(now).catch(console.warn);
+    return latest.current.ended(now);
+  };
+  const start = async (bucket, fields) => {
+    const { job: started } = await request(`/api/objects/${bucket}/jobs`, { body: fields });
+    inDialogs.add((latest.current.id = started.id));
+    follow(started);
+  };
+  return { job, start, reset: () => setJob(null) };
+}
+
+function release(id) {
+  if (inDialogs.delete(id)) dispatchEvent(new Event("job-started"));
+}

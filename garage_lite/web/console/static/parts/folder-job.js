@@ -1,0 +1,141 @@
+// The progress and the report of a job on files, in its dialog and in the list in the corner.
+import { request } from "../api.js";
+import {
+  announceEnd,
+  cancelJob,
+  dismissJob,
+  inDialogs,
+  isActive,
+  isClean,
+} from "../folder-jobs.js";
+import { bytes, sanitizeName, t } from "../texts.js";
+import { html, useEffect, useState } from "../view.js";
+import { Job, POLL_SECONDS } from "./job.js";
+import { Notice } from "./status.js";
+import { toast, withToast } from "./toasts.js";
+
+/** Return one sentence on what the job has done. */
+export function doneText(job) {
+  const text = t(job.kind === "delete" ? "deleting.done" : `folders.${job.kind}_done`, {
+    n: job.files,
+    size: bytes(job.bytes),
+  });
+  return job.wasInterrupted && job.files < job.totalFiles ? t("folders.or_more", { text }) : text;
+}
+
+/** Return the names of accounts, keys and links as one list. Some may only be counted. */
+export const partiesText = (parties) =>
+  parties
+    .map(({ kind, name, count }) =>
+      count
+        ? t(`folders.other_${kind}`, { n: count })
+        : t(`folders.party_${kind}`, { name: sanitizeName(name || "/") }),
+    )
+    .join(", ");
+
+export const problemText = ({ reason, message }) => t(`browser.problem_${reason}`, { message });
+
+/** The files that a job did not handle, or would not: each reason once, with examples. */
+export const Problems = ({ reasons, problems }) =>
+  html`<ul class="names">${Object.entries(reasons).map(([reason, count]) => {
+    const examples = problems.filter((each) => each.reason === reason);
+    const more = count > examples.length ? [t("uploads.more", { n: count - examples.length })] : [];
+    const names = [...examples.map(({ key }) => sanitizeName(key)), ...more];
+    return html`<li key=${reason}><div><strong>${names.join(", ")}</strong>
+    <p class="soft">${problemText(examples[0])}</p></div></li>`;
+  })}</ul>`;
+
+function progressOf(job) {
+  const { phase, files, totalFiles, totalBytes, waiting } = job;
+  const warning = waiting && t("folders.waiting", { why: waiting });
+  const label = t("folders.progress");
+  if (phase === "checking")
+    return { label, warning, text: t("folders.checking", { n: totalFiles }) };
+  if (phase === "settling") return { label, warning, text: t("folders.settling") };
+  const sizes = { size: bytes(job.bytes), total: bytes(totalBytes) };
+  const text = t("folders.counts", { files, n: totalFiles, ...sizes });
+  return { label, warning, text, share: files / Math.max(totalFiles, 1) };
+}
+
+function Report({ job }) {
+  const isRefused = ["obstacles", "undecided"].includes(job.stop);
+  const failed = t(`folders.${job.kind}_failed`, { n: job.failed });
+  const fates = [...new Set(job.access.map(({ fate }) => fate))];
+  const named = (fate) => partiesText(job.access.filter((each) => each.fate === fate));
+  return html`
+    ${!isRefused && html`<p role="status">${doneText(job)}</p>`}
+    ${job.stop && html`<${Notice} kind="warn">${t(`folders.stop_${job.stop}`, { message: job.message })}<//>`}
+    ${job.failed > 0 && !isRefused && html`<${Notice} kind="warn">${failed}<//>`}
+    ${job.failed > 0 && html`<${Problems} ...${job} />`}
+    ${fates.map((fate) => html`<p key=${fate}>${t(`folders.access_${fate}`, { names: named(fate) })}</p>`)}`;
+}
+
+/** `close()` leaves an active job running. */
+export function FolderJob({ job, close }) {
+  const isRunning = isActive(job);
+  const canStop = isRunning && !job.stop && job.phase !== "settling";
+  const stop = () => withToast(() => cancelJob(job));
+  return html`
+    ${isRunning ? html`<${Job} progress=${progressOf(job)} />` : html`<${Report} job=${job} />`}
+    ${isRunning && close && html`<p class="hint">${t("folders.continues")}</p>`}
+    <div class="actions">
+      ${isRunning && html`<button class="button" disabled=${!canStop} onClick=${stop}>${t("browser.stop")}</button>`}
+      ${close && html`<button class="button primary" onClick=${close}>${t("close")}</button>`}</div>`;
+}
+
+function titleOf({ kind, name, items, bucket, owner, isOwn }) {
+  const what = items > 1 ? t("folders.items", { n: items }) : sanitizeName(name || bucket);
+  const title = t(`folders.${kind}_title`, { name: what });
+  return isOwn ? title : t("folders.of_owner", { title, name: sanitizeName(owner) });
+}
+
+/** Follow the jobs that no dialog shows, for as long as one is active. */
+function useJobList() {
+  const [jobs, setJobs] = useState([]);
+  useEffect(() => {
+    let timer;
+    let active = new Set();
+    const poll = async () => {
+      let isDue = true;
+      try {
+        const found = (await request("/api/jobs")).filter(({ id }) => !inDialogs.has(id));
+        const ended = found.filter((job) => !isActive(job) && (job.isOwn || active.has(job.id)));
+        const clean = ended.filter((job) => job.isOwn && isClean(job));
+        active = new Set(found.filter(isActive).map(({ id }) => id));
+        isDue = active.size > 0;
+        setJobs(found.filter((job) => isActive(job) || (job.isOwn && !isClean(job))));
+        ended.forEach(announceEnd);
+        clean.forEach((job) => toast(doneText(job)));
+        await Promise.all(clean.map(dismissJob));
+      } catch (error) {
+        console.warn(error); // The node may be restarting.
+      }
+      clearTimeout(timer);
+      if (isDue && timer !== null) timer = setTimeout(poll, POLL_SECONDS * 1000);
+    };
+    poll();
+    addEventListener("job-started", poll);
+    return () => {
+      clearTimeout(timer);
+      timer = null;
+      removeEventListener("job-started", poll);
+    };
+  }, []);
+  return [jobs, setJobs];
+}
+
+export function JobList() {
+  const [jobs, setJobs] = useJobList();
+  const dismiss = (job) =>
+    withToast(async () => {
+      await dismissJob(job);
+      setJobs((now) => now.filter(({ id }) => id !== job.id));
+    });
+  return (
+    jobs.length > 0 &&
+    html`<section class="uploads jobs" aria-label=${t("folders.jobs")}>${jobs.map(
+      (job) => html`<div key=${job.id} class="stack tight"><strong>${titleOf(job)}</strong>
+        <${FolderJob} job=${job} close=${!isActive(job) && (() => dismiss(job))} /></div>`,
+    )}</section>`
+  );
+}
