@@ -15,9 +15,9 @@ from garage_lite.core.model.access.identity_policy import parse_identity_policy,
 from garage_lite.core.model.access.wildcard import Patterns, remainders
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.model.buckets import Permission
-from garage_lite.core.store.accounts import Accounts
 from garage_lite.web.s3.auth.actions import ACTIONS
-from tests.web.s3.auth.matrix import BUCKET, ON_BUCKET, Matrix
+from tests.web.s3.auth.matrix import BUCKET, ON_BUCKET
+from tests.web.s3.auth.people import People, allowed
 from tests.web.world import request_bytes
 
 ARN = "arn:aws:s3:::"
@@ -35,39 +35,11 @@ def policy(*statements):
 ALL = rule("s3:*", "*")
 
 
-class People(Matrix):
-    @property
-    def accounts(self):
-        return Accounts(self.storage, self.names, self.keys, self.buckets.features)
-
-    async def member(self, name, level=None, folder="", limit=None, **settings):
-        account = await self.accounts.create(name, **settings)
-        if level is not None:
-            await self.accounts.allow(account, self.names.resolve(BUCKET).id, folder, level)
-        self.callers[name] = await self.keys.create(name, account=account.id, policy=limit)
-        return self.callers[name]
-
-    async def status(self, key, method, path, query="", body=None, **headers):
-        body = b"" if body is None and method == "PUT" else body
-        headers = {name.replace("_", "-"): value for name, value in headers.items()}
-        return (await self.call(method, path, query, body=body, key=key, headers=headers)).status
-
-    async def listed(self, key):
-        root = (await self.call("GET", "/", key=key)).xml("ListAllMyBucketsResult")
-        return [each.value("Name") for each in root.child("Buckets").children]
-
-
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def m(tmp_path_factory):
     async with People(tmp_path_factory.mktemp("people")) as world:
         await world.fill()
         yield world
-
-
-async def allowed(m, caller):
-    answers = {cell.operation.name: await m.ask(cell, caller) for cell in ON_BUCKET}
-    assert all(answer.status < 500 for answer in answers.values())
-    return {name for name, answer in answers.items() if answer.status != 403}
 
 
 def of_keys(*callers):

@@ -12,8 +12,9 @@ from garage_lite.core.model.access.presets import grants_of, without_permanent_d
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.model.buckets import Permission
 from tests.web.s3.auth.matrix import BUCKET
-from tests.web.s3.auth.test_identities import People, allowed, shared
+from tests.web.s3.auth.people import People, allowed
 
+shared = pytest.mark.asyncio(loop_scope="module")
 KINDS = ["key", "preset", "grant", "folder", "owners-key"]
 EDITS = Permission.READ | Permission.EDIT
 
