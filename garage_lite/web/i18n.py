@@ -95,10 +95,12 @@ _MONTHS: Final = {
 }
 
 
-def time_text(language: str, unix_ms: int, *, with_seconds: bool = False) -> str:
+def time_text(
+    language: str, unix_ms: int, *, with_seconds: bool = False, day_first: bool = False
+) -> str:
     """Format a date and time in UTC, because the server does not know the browser's time zone."""
     when = datetime.fromtimestamp(unix_ms // 1000, UTC)
     month = _MONTHS[language].split()[when.month - 1]
-    day = f"{when.day} {month}" if language == "fr" else f"{month} {when.day},"
+    day = f"{when.day} {month}" if day_first or language == "fr" else f"{month} {when.day},"
     clock = f"{when:%H:%M:%S}" if with_seconds else f"{when:%H:%M}"
     return f"{day} {when.year}, {clock} UTC"

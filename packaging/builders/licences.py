@@ -133,7 +133,8 @@ def _of_crates(root: Path, info: Path) -> Iterator[Component]:
 
 def of_javascript() -> Iterator[Component]:
     """The console's vendored files. Each licence file has the name of its npm package."""
-    for each in tomllib.loads((_VENDOR / "VENDOR.toml").read_text())["file"]:
+    files = tomllib.loads((_VENDOR / "VENDOR.toml").read_text())["file"]
+    for each in {file["package"]: file for file in files}.values():
         names = each["license"].split(" and ")
         for file, licence in zip(each["license_files"], names, strict=True):
             text = _VENDOR / "licenses" / file

@@ -93,7 +93,10 @@ def test_grid_and_previews(page, node, client):
     dialog = page.get_by_role("dialog")
     expect(dialog.get_by_role("img", name="1.png")).to_be_visible()
     look(page, "files-preview")
-    for text in ("café;5 €", "Grüße", "naïve text"):
+    page.keyboard.press("Escape")
+    page.get_by_role("button", name="2.csv").click()
+    expect(dialog.locator("pre")).to_have_text("café;5 €")
+    for text in ("Grüße", "naïve text"):
         page.keyboard.press("ArrowRight")
         expect(dialog.locator("pre")).to_have_text(text)
     dialog.get_by_role("button", name="Next").click()
@@ -155,56 +158,6 @@ def test_rename_move_and_copy(page, node, client):
     for key, content in {"in/a.txt": b"a", "in/b.txt": b"theirs", "in/new/deep/2": b"2"}.items():
         assert client.call("GET", f"{other}/content", key=key).body == content
     assert client.call("GET", f"{at}/content", key="b.txt").body == b"b"
-
-
-TWO_COLORS = """async (top) => {
-  const canvas = new OffscreenCanvas(120, 120);
-  const context = canvas.getContext("2d");
-  context.fillStyle = top;
-  context.fillRect(0, 0, 120, 60);
-  const blob = await canvas.convertToBlob({ type: "image/jpeg" });
-  return [...new Uint8Array(await blob.arrayBuffer())];
-}"""
-CORNERS = """(canvas) => [[20, 20], [220, 20], [20, 220], [220, 220]].map(([x, y]) => {
-  const context = new OffscreenCanvas(1, 1).getContext("2d");
-  context.drawImage(canvas, -x, -y);
-  const [red, , blue] = context.getImageData(0, 0, 1, 1).data;
-  return red > 128 ? "r" : blue > 128 ? "b" : "-";
-}).join("")"""
-
-
-def camera_photo(image, preview, orientation, order, start=56):
-    """Return a JPEG file of 1.7 MB with an Exif segment in this byte order."""
-    tiff = b"II" if order == "<" else b"MM"
-    tiff += struct.pack(f"{order}HI H2HI2HI", 42, 8, 1, 0x112, 3, 1, orientation, 0, 26)
-    tiff += struct.pack(
-        f"{order}H 2H2I 2H2I I", 2, 0x201, 4, 1, start, 0x202, 4, 1, len(preview), 0
-    )
-    exif = b"Exif\0\0" + tiff + preview
-    head = b"\xff\xd8\xff\xe1" + (len(exif) + 2).to_bytes(2) + exif
-    return (head + image[2:]).ljust(1_700_000, b"\0")
-
-
-def test_the_grid_draws_embedded_previews_upright(page, node, client):
-    image, preview = (bytes(page.evaluate(TWO_COLORS, color)) for color in ("blue", "red"))
-    photos = [
-        (camera_photo(image, preview, 1, "<"), "rr--"),
-        (camera_photo(image, preview, 6, ">"), "-r-r"),
-        (camera_photo(image, preview, 8, "<"), "r-r-"),
-        (camera_photo(image, b"damaged", 6, "<"), "-b-b"),
-        (camera_photo(image, preview, 1, ">", start=2**31), "bb--"),
-    ]
-    open_with(page, node, client, "camera", {f"{n}.JPG": each[0] for n, each in enumerate(photos)})
-    responses = []
-    page.on("response", lambda response: responses.append(response))
-    page.get_by_role("button", name="Grid").click()
-    drawn = page.locator(".thumbnail.drawn canvas")
-    expect(drawn).to_have_count(5)
-    assert [each.evaluate(CORNERS) for each in drawn.all()] == [colors for _, colors in photos]
-    sizes = [int(each.headers["content-length"]) for each in responses if "key=0.JPG" in each.url]
-    assert 0 < sum(sizes) < len(photos[0][0]) / 10
-    page.reload()
-    expect(drawn).to_have_count(5)
 
 
 def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, tmp_path):
@@ -281,20 +234,6 @@ def test_ticked_files_are_restored_with_one_audit_entry(page, node, client):
     assert entry["details"]["incomplete"]
 
 
-def test_the_grid_asks_before_it_downloads_a_screen_of_whole_photos(page, node, client):
-    photo = bytes(page.evaluate(TWO_COLORS, "blue")).ljust(1_700_000, b"\0")
-    open_with(page, node, client, "plain", {f"{n}.jpg": photo for n in range(12)})
-    ranges = []
-    page.on("request", lambda request: ranges.append(request.headers.get("range")))
-    page.get_by_role("button", name="Grid").click()
-    expect(page.get_by_text("downloads 18.7 MB")).to_be_visible()
-    expect(page.locator(".thumbnail.drawn")).to_have_count(1)
-    assert len(photo) < sum(int(each.split("-")[1]) + 1 for each in ranges if each) <= 4_000_000
-    picture(page, "files-grid-paused")
-    page.get_by_role("button", name="Load more thumbnails").click()
-    expect(page.locator(".thumbnail.drawn")).to_have_count(12)
-
-
 def test_counting_a_folder_is_bounded(page, node, client):
     files = {f"wide/{n}/file": b"1" for n in range(25)} | {"small/": b"", "small/a/b": b"1"}
     open_with(page, node, client, "counted", files)
@@ -334,7 +273,8 @@ def test_files_and_previews_get_most_of_a_phone_screen(browser, node, client):
         dialog.get_by_role("button", name="Suivant").click()
         shown = dialog.get_by_role("img", name="2.png").bounding_box()
         picture(page, "phone-preview", full_page=False)
-        assert shown["width"] == NARROW["width"] and shown["height"] > 0.7 * NARROW["height"]
+        assert shown["width"] == shown["height"] == NARROW["width"]
+        assert dialog.bounding_box()["height"] == NARROW["height"]
         check_accessible(page)
         page.evaluate("history.back()")
         expect(dialog).to_have_count(0)

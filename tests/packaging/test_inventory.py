@@ -43,6 +43,7 @@ def test_an_sbom_names_what_is_bundled_and_its_licence(product: Path) -> None:
     expected = {"zlib1g": "Zlib", "libsodium": "ISC", "htm": "Apache-2.0", "preact": "MIT"}
     assert expected.items() <= named.items() and {"hex", "lean-qr", "pynacl"} <= named.keys()
     assert "libbz2-1.0" not in named
+    assert [x["name"] for x in inventory.read(product)].count("photoswipe") == 1
     assert inventory.sha256(product) in inventory.path_of(product).read_text()
 
 

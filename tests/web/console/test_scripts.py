@@ -163,5 +163,5 @@ def test_imports_that_cannot_be_checked_are_rejected(source: str) -> None:
 def test_the_console_and_upload_links_leave_out_the_same_files(modules: dict[str, str]) -> None:
     """The page of a link can't import the console's modules."""
     link = (STATIC / "../../s3/links/static/upload.js").read_text(encoding="utf-8")
-    (rule,) = re.findall(r"const SYSTEM_FILE =\s+(.*)", modules["file-input.js"])
+    (rule,) = re.findall(r"const SYSTEM_FILE =\s+(.*)", modules["photos/kinds.js"])
     assert rule in link

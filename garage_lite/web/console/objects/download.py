@@ -7,6 +7,7 @@ objects are sent as attachments.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from aiohttp import web
@@ -50,13 +51,13 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     """Send the object, or the requested Range of it.
 
     `view` is "" for a download, and "media", "text" or "pdf" for a preview. `version` selects a
-    version.
+    version. If `content` names the content that is sent, the browser may keep it.
     """
     files, request = await requested_files(ctx), ctx.request
     file = await files.stat(requested_key(ctx), request.query.get("version") or None)
     check_key(file.version.meta.encryption, None)
     delivery = delivery_of(request.headers.get, file.version)
-    reply = delivery.response(_headers(file, request.query.get("view", "")))
+    reply = delivery.response(_headers(file, request.query))
     response = ctx.stream(reply.status)
     response.headers.update(reply.headers)
     if reply.status == 304:
@@ -67,10 +68,13 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     return await send_all(ctx, response, await files.read(file, delivery.start, delivery.end))
 
 
-def _headers(file: File, view: str) -> list[tuple[str, str]]:
+def _headers(file: File, query: Mapping[str, str]) -> list[tuple[str, str]]:
+    view = query.get("view", "")
     kind = media_type(dict(file.version.meta.headers).get("content-type"), file.key)
     shown = inline_type(kind, as_text=view == "text") if view else None
     headers = {"Content-Security-Policy": SANDBOX, "Cache-Control": "no-store"}
+    if query.get("content") == file.version.id.hex():
+        headers["Cache-Control"] = "private, max-age=31536000, immutable"
     if view == "pdf":
         shown, headers = "application/pdf", headers | _PDF_HEADERS
     if shown is None:

@@ -81,6 +81,7 @@ DEFERRED_TEXTS: Final = (
     "pages.",
     "people.",
     "permanent.",
+    "photos.",
     "plan.",
     "policy.",
     "presets.",
@@ -100,6 +101,7 @@ DEFERRED_TEXTS: Final = (
     "storage.unfinished",
     "transfer.",
     "versions.",
+    "viewer.",
     "welcome.",
 )
 """Prefixes of the texts that the first page does not need. They load with the other panels."""

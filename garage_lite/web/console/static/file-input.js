@@ -1,19 +1,19 @@
 // Converts dropped or selected files to a list of {path, file}, keeping their relative paths.
 import { toast } from "./parts/toasts.js";
+import { isSystemFile } from "./photos/kinds.js";
 import { sanitizeName, t } from "./texts.js";
 
 // What operating systems put in folders by themselves. The page of an upload link has a copy.
-const SYSTEM_FILE =
-  /(^|\/)(\._[^/]*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini)$/i;
 const SYSTEM_FOLDER =
   /(^|\/)(__MACOSX|\.AppleDouble|\.Spotlight-V100|\.fseventsd|@eaDir|System Volume Information)\//;
 
 /** Leave out system files and say so. A file that is chosen alone is always wanted. */
 function wanted(found) {
   if (found.length === 1 && !found[0].path.includes("/")) return found;
-  const isSystem = ({ path }) => SYSTEM_FILE.test(path) || SYSTEM_FOLDER.test(path);
+  const isSystem = ({ path }) => isSystemFile(path) || SYSTEM_FOLDER.test(path);
   const left = found.filter(isSystem);
-  if (left.length) toast(t("files.left_out", { n: left.length, name: sanitizeName(left[0].file.name) }));
+  if (left.length)
+    toast(t("files.left_out", { n: left.length, name: sanitizeName(left[0].file.name) }));
   return found.filter((each) => !isSystem(each));
 }
 

@@ -116,9 +116,15 @@ function address({ bucket, key, file }, path) {
 async function send(item) {
   item.stop = new AbortController();
   item.sent = 0;
-  if (item.file.size <= SINGLE_PUT_BYTES)
-    await withRetry(item, () => put(item, address(item, "/content"), item.file, {}));
-  else await sendParts(item);
+  const { bucket, key, file } = item;
+  const sent =
+    file.size <= SINGLE_PUT_BYTES
+      ? withRetry(item, () => put(item, address(item, "/content"), file, {}))
+      : sendParts(item);
+  import("./panels/bucket/browser/thumbnails.js")
+    .then(({ keepUploaded }) => keepUploaded(bucket, key, file, sent))
+    .catch(console.warn);
+  await sent;
   Object.assign(item, { state: "done", sent: item.file.size, file: { size: item.file.size } });
   notify();
 }
@@ -148,10 +154,11 @@ async function sendParts(item) {
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
   const body = { etags, size: item.file.size };
-  await withRetry(item, () =>
+  const done = await withRetry(item, () =>
     request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }),
   );
   localStorage.removeItem(storageKey(item));
+  return done;
 }
 
 /** Return the file's multipart upload: the earlier one if the node still has it, else a new one. */

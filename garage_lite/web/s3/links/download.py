@@ -1,33 +1,87 @@
-"""Sends one file of a share link, always as an attachment, so that an uploaded page never runs."""
+"""Sends one file of a share link, or its thumbnail.
+
+A file is an attachment, so that an uploaded page never runs. Only a photo or video that is asked
+for by its exact content is displayed, with a fixed type, and browsers may keep it.
+"""
 
 from __future__ import annotations
 
-from garage_lite.core.errors import AccessDenied, NoSuchKey
+from garage_lite.core.errors import AccessDenied, NoSuchKey, NotFound
+from garage_lite.core.model.file_dates import file_date_ms
+from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.store.files.reading import File
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text
+from garage_lite.web.s3.links import album
+from garage_lite.web.s3.links.media import shown_type
 from garage_lite.web.s3.links.pages import DATA_HEADERS, name_html
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 from garage_lite.web.s3.protocol.delivery import attachment, delivery_of, file_headers
 from garage_lite.web.s3.protocol.responses import attach_stream
+from garage_lite.web.s3.protocol.thumbnails import thumbnail_response
 
 
 async def serve(visit: Visit) -> HttpResponse:
     """Serve a link to one file. After a password, a page replaces the form and offers the file."""
     link, pages, key = visit.link, visit.pages, visit.link.key.encode()
+    query = visit.request.query
+    if "thumbnail" in query:
+        return await send_thumbnail(visit, key)
     try:
         file = await visit.files.stat(key)
     except NoSuchKey as error:
         raise Refusal(404, "links.file_gone") from error
     except AccessDenied as error:
         raise Refusal(403, "links.denied") from error
-    if link.password_hash and "file" not in visit.request.query:
+    if "file" not in query and _is_for_a_person(visit) and (page := _media_page(visit, file)):
+        return page
+    if link.password_hash and "file" not in query:
         content = (
             f"<p>{size_text(pages.language, file.version.size)}</p>"
             f'<a class="button" href="{visit.url(file="")}">{pages.t("download")}</a>'
         )
         return pages.page(name_html(base_name(link.key)), content)
     return await send_file(visit, file)
+
+
+def _is_for_a_person(visit: Visit) -> bool:
+    """Whether a browser is opening the link. Some libraries accept HTML too, but not XHTML."""
+    header = visit.request.header
+    return "application/xhtml+xml" in (header("accept") or "") and header("range") is None
+
+
+def _media_page(visit: Visit, file: File) -> HttpResponse | None:
+    """Return the page that shows a photo or video, or None for another file."""
+    name, version = base_name(visit.link.key), file.version
+    modified_ms = file_date_ms(version.meta.headers, version.mtime_ms)
+    entry = album.Entry(
+        name, version.size, modified_ms, version.id, thumbnail_of(version.attributes)
+    )
+    if entry.shown_type is None or version.meta.needs_customer_key:
+        return None
+    content = (
+        f'<a class="button" href="{visit.url(file="")}">{visit.pages.t("download")}</a>'
+        f"{album.tiles(visit, '', [entry], 'tiles single')}"
+        f"{visit.pages.until(visit.link.expires_ms)}"
+    )
+    return album.page(visit, name, content)
+
+
+def _shown_headers(visit: Visit) -> dict[str, str]:
+    """Only the visitor's own browser may keep the content, and not beyond the link's end."""
+    seconds = max(0, visit.link.expires_ms - visit.context.clock.now_ms()) // 1000
+    return dict(DATA_HEADERS) | {"Cache-Control": f"private, max-age={seconds}, immutable"}
+
+
+async def send_thumbnail(visit: Visit, key: bytes) -> HttpResponse:
+    id_ = visit.request.query.get("id", "")
+    try:
+        image = await visit.files.thumbnail(key, id_)
+    except (AccessDenied, NotFound) as error:
+        raise Refusal(404, "links.file_gone") from error
+    reply = thumbnail_response(visit.request.header, id_, image)
+    reply.headers = [*(dict(reply.headers) | _shown_headers(visit)).items()]
+    return reply
 
 
 def attachment_headers(name: str, content_type: str) -> list[tuple[str, str]]:
@@ -42,7 +96,15 @@ async def send_file(visit: Visit, file: File) -> HttpResponse:
     """Send a file, or the requested range of it."""
     if file.version.meta.needs_customer_key:
         raise Refusal(400, "links.customer_key")
-    headers = attachment_headers(base_name(file.key.decode()) or "file", "application/octet-stream")
+    name, content = base_name(file.key.decode()) or "file", visit.request.query.get("content")
+    if content is not None and content != file.version.id.hex():
+        raise Refusal(404, "links.file_gone")
+    if content is not None and (kind := shown_type(name, file.version.size)):
+        disposition = attachment(name).replace("attachment", "inline", 1)
+        headers = [*_shown_headers(visit).items(), ("Content-Type", kind)]
+        headers.append(("Content-Disposition", disposition))
+    else:
+        headers = attachment_headers(name, "application/octet-stream")
     delivery = delivery_of(visit.request.header, file.version)
     reply, (_, start, end, _) = delivery.response(headers + file_headers(file.version)), delivery
     if visit.request.method == "HEAD":

@@ -1,12 +1,14 @@
 """Serves a link to a folder: `?folder=PATH` lists, `?file=PATH` and `?zip=PATH` download.
 
+`?thumbnail=PATH&id=ID` and `?file=PATH&content=ID` serve the grid and the viewer.
+
 A path is appended to the link's folder as it is. `..` has no meaning in a key, so no path leaves
 the folder. A file that the link may not deliver is treated as if it did not exist.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import Final
 
@@ -14,19 +16,21 @@ from garage_lite.core.errors import AccessDenied, NoSuchKey
 from garage_lite.core.limits import KEY_BYTES_MAX, LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.i18n import size_text, time_text, translate
+from garage_lite.web.i18n import size_text, translate
 from garage_lite.web.s3.archive.selection import Selection, fits, zipped
-from garage_lite.web.s3.links.download import attachment_headers, send_file
+from garage_lite.web.s3.links import album
+from garage_lite.web.s3.links.album import Entry
+from garage_lite.web.s3.links.download import attachment_headers, send_file, send_thumbnail
 from garage_lite.web.s3.links.pages import name_html
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 
 PAGE_ENTRIES: Final = 200
-_Entry = tuple[bytes, int | None]
-"""A key and its size, which is None for a folder."""
 
 
 async def serve(visit: Visit) -> HttpResponse:
     query = visit.request.query
+    if query.get("thumbnail"):
+        return await send_thumbnail(visit, _key(visit, query["thumbnail"]))
     if query.get("file"):
         try:
             file = await visit.files.stat(_key(visit, query["file"]))
@@ -52,41 +56,55 @@ def _title(visit: Visit, path: str) -> str:
     return base_name(visit.link.key + path) or translate(visit.pages.language, "links.shared_files")
 
 
-async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[_Entry]:
+async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
     """Return visible entries in key order: more than PAGE_ENTRIES if there is another page."""
-    found: list[_Entry] = []
+    found: list[Entry] = []
     mark: ListMarker | None = ListMarker(after, False)
     while mark is not None and len(found) <= PAGE_ENTRIES:
         page = await visit.files.list_folder(folder, mark, PAGE_ENTRIES + 1)
-        found += [(key, None) for key in page.prefixes if key > after]
-        found += [(entry.key, entry.size) for entry in page.entries]
+        found += [Entry(key[len(folder) :].decode()) for key in page.prefixes if key > after]
+        found += [
+            Entry(e.key[len(folder) :].decode(), e.size, e.mtime_ms, e.content, e.thumbnail)
+            for e in page.entries
+        ]
         mark = page.next
-    return sorted(found)
+    return sorted(found, key=lambda entry: entry.name)
 
 
 async def _listing(visit: Visit, path: str) -> HttpResponse:
-    t, language, folder = visit.pages.t, visit.pages.language, _key(visit, path)
-    found = await _entries(visit, folder, _key(visit, path + visit.request.query.get("after", "")))
-    shown = [(key[len(folder) :].decode(), size) for key, size in found[:PAGE_ENTRIES]]
-    parts = []
+    """A page with a photo or video is a grid, and so are those after it. Others are lists."""
+    t, query = visit.pages.t, visit.request.query
+    found = await _entries(visit, _key(visit, path), _key(visit, path + query.get("after", "")))
+    shown = album.first_page(found[:PAGE_ENTRIES])
+    is_grid = bool(shown) and ("grid" in query or any(entry.shown_type for entry in shown))
+    parts = ["<nav>"]
     if path:
         parent = path[: path.rfind("/", 0, -1) + 1]
         parts.append(f'<a href="{visit.url(folder=parent)}">{t("links.parent")}</a>')
     if shown:
-        parts.append(f'<a class="button" href="{visit.url(zip=path)}">{t("links.zip")}</a><ul>')
-        for name, size in sorted(shown, key=lambda entry: entry[1] is not None):
-            url = visit.url(folder=path + name) if size is None else visit.url(file=path + name)
-            detail = t("links.kind_folder") if size is None else size_text(language, size)
-            parts.append(f'<li><a href="{url}">{name_html(name)}</a><small>{detail}</small></li>')
-        parts.append("</ul>")
-    else:
-        parts.append(f"<p>{t('links.empty')}</p>")
-    if len(found) > PAGE_ENTRIES:
-        url = visit.url(folder=path, after=shown[-1][0])
+        parts.append(f'<a class="button" href="{visit.url(zip=path)}">{t("links.zip")}</a>')
+    parts.append("</nav>")
+    ordered = sorted(shown, key=lambda entry: not entry.is_folder)
+    parts.append((album.tiles if is_grid else _list)(visit, path, ordered))
+    if len(found) > len(shown):
+        url = visit.url(folder=path, after=shown[-1].name, **{"grid": ""} if is_grid else {})
         parts.append(f'<a rel="next" href="{url}">{t("links.next")}</a>')
-    until = t("sharing.until", when=time_text(language, visit.link.expires_ms))
-    parts.append(f"<small>{until}</small>")
-    return visit.pages.page(name_html(_title(visit, path)), "\n".join(parts))
+    parts.append(visit.pages.until(visit.link.expires_ms))
+    title, content = _title(visit, path), "\n".join(parts)
+    if is_grid:
+        return album.page(visit, title, content)
+    return visit.pages.page(name_html(title), content)
+
+
+def _list(visit: Visit, path: str, entries: Sequence[Entry]) -> str:
+    pages, items = visit.pages, []
+    for entry in entries:
+        if entry.is_folder:
+            url, detail = visit.url(folder=path + entry.name), pages.t("links.kind_folder")
+        else:
+            url, detail = visit.url(file=path + entry.name), size_text(pages.language, entry.size)
+        items.append(f'<li><a href="{url}">{name_html(entry.name)}</a><small>{detail}</small></li>')
+    return "\n".join(["<ul>", *items, "</ul>"]) if items else f"<p>{pages.t('links.empty')}</p>"
 
 
 async def _archive(visit: Visit, path: str) -> HttpResponse:

@@ -2,7 +2,11 @@
 
 Public objects have the same origin as these pages, and may contain hostile scripts. Each page is
 therefore sandboxed into an origin of its own, cannot be framed, sends no referrer, uses no cookie,
-and runs only the script whose hash it names.
+and runs only the scripts that it names.
+
+A page of photos keeps the real origin, because browsers cache nothing for a page with an origin of
+its own. A hostile page could read it only by opening the link in a window that it controls, and
+over HTTPS, Cross-Origin-Opener-Policy takes that control away. A password is never typed there.
 """
 
 from __future__ import annotations
@@ -10,16 +14,21 @@ from __future__ import annotations
 import hashlib
 import re
 from base64 import b64encode
+from datetime import UTC, datetime
 from html import escape
 from pathlib import Path
 from typing import Final
 
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.i18n import translate
+from garage_lite.web.i18n import preferred, time_text, translate
+from garage_lite.web.s3.links.assets import asset_url
 
 _STATIC: Final = Path(__file__).parent / "static"
 _STYLE: Final = (_STATIC / "page.css").read_text(encoding="utf-8")
 UPLOAD_SCRIPT: Final = (_STATIC / "upload.js").read_text(encoding="utf-8")
+_TIMES_SCRIPT: Final = (_STATIC / "times.js").read_text(encoding="utf-8")
+_MONTH_FIRST: Final = re.compile(r"\s*(en(-us)?|\*)?\s*([,;]|$)", re.I)
+"""Matches an Accept-Language that starts with the United States, or with no region of English."""
 INVISIBLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 """Control characters, and those that reorder text and so can disguise a file's extension."""
 _COMMON: Final = (
@@ -36,10 +45,18 @@ def _hash(source: str) -> str:
 
 
 _POLICY: Final = (
-    f"default-src 'none'; style-src {_hash(_STYLE)}; script-src {_hash(UPLOAD_SCRIPT)};"
+    f"default-src 'none'; style-src {_hash(_STYLE)};"
+    f" script-src {_hash(UPLOAD_SCRIPT)} {_hash(_TIMES_SCRIPT)};"
     " connect-src *;"  # Browsers disagree about what 'self' means in a sandbox.
     " base-uri 'none'; frame-ancestors 'none'; sandbox allow-scripts allow-forms allow-downloads"
 )
+_ALBUM_POLICY: Final = (  # With 'self', a public object could be loaded as a script.
+    f"default-src 'none'; style-src {_hash(_STYLE)} 'nonce-{{nonce}}';"
+    f" script-src {_hash(_TIMES_SCRIPT)} 'nonce-{{nonce}}'; img-src 'self' data: blob:;"
+    " media-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none';"
+    " frame-ancestors 'none'"
+)
+_ALBUM_SANDBOX: Final = "sandbox allow-scripts allow-same-origin allow-downloads"
 
 
 def name_html(name: str) -> str:
@@ -59,26 +76,53 @@ def script_reply(status: int, text: str = "") -> HttpResponse:
 
 
 class Pages:
-    """Renders pages in one language."""
+    """Renders pages in the language that a visitor prefers."""
 
-    def __init__(self, language: str) -> None:
-        self.language = language
+    def __init__(self, accept_language: str) -> None:
+        self.language = preferred(accept_language)
+        self._is_day_first = _MONTH_FIRST.match(accept_language) is None
 
     def t(self, key: str, **values: object) -> str:
         """Return a translated text as HTML."""
         return escape(translate(self.language, key, **values))
 
+    def until(self, unix_ms: int) -> str:
+        """Return the note on a link's end. Its script replaces UTC with the visitor's time zone."""
+        text = time_text(self.language, unix_ms, day_first=self._is_day_first)
+        when = datetime.fromtimestamp(unix_ms // 1000, UTC).isoformat()
+        time = f'<time datetime="{when}">{text}</time>'
+        note = self.t("sharing.until", when="\0").replace("\0", time)
+        return f"<small>{note}</small><script>{_TIMES_SCRIPT}</script>"
+
     def page(self, title: str, content: str, status: int = 200) -> HttpResponse:
         """`title` and `content` are HTML."""
+        return self._response(status, _POLICY, title, f"<main><h1>{title}</h1>\n{content}</main>")
+
+    def album(self, title: str, content: str, nonce: str, *, is_secure: bool) -> HttpResponse:
+        """Return a page with the grid and the viewer. `nonce` is random and not used again."""
+        style, script = asset_url("photos/photos.css"), asset_url("photos/link-page.js")
+        html = (
+            f'<link rel="icon" href="data:,"><link rel="stylesheet" nonce="{nonce}" href="{style}">'
+            f'<script type="module" nonce="{nonce}" src="{script}"></script>\n'
+            f'<main class="album"><h1>{title}</h1>\n{content}</main>'
+        )
+        policy = _ALBUM_POLICY.format(nonce=nonce)
+        if not is_secure:
+            return self._response(200, f"{policy}; {_ALBUM_SANDBOX}", title, html)
+        # Browsers ignore this header without HTTPS, and refuse a page that also has a sandbox.
+        reply = self._response(200, policy, title, html)
+        reply.headers.append(("Cross-Origin-Opener-Policy", "same-origin"))
+        return reply
+
+    def _response(self, status: int, policy: str, title: str, html: str) -> HttpResponse:
         text = (
             f'<!DOCTYPE html>\n<html lang="{self.language}"><meta charset="utf-8">'
             '<meta name="viewport" content="width=device-width, initial-scale=1">'
-            f"<title>{title}</title><style>{_STYLE}</style>\n"
-            f"<main><h1>{title}</h1>\n{content}</main></html>\n"
+            f"<title>{title}</title><style>{_STYLE}</style>\n{html}</html>\n"
         )
         headers = [
             *_COMMON,
-            ("Content-Security-Policy", _POLICY),
+            ("Content-Security-Policy", policy),
             ("Content-Type", "text/html; charset=utf-8"),
         ]
         return HttpResponse(status, headers, text.encode())

@@ -31,7 +31,10 @@ def _proof(link: ShareLink, until_ms: int) -> str:
 
 
 def was_entered(visit: Visit) -> bool:
-    given = re.fullmatch("([0-9]{1,15})-[0-9a-f]{32}", visit.request.query.get(PROOF, ""))
+    query = visit.request.query
+    if re.fullmatch("[0-9a-f]{32}", query.get(PROOF, "")):  # from `Visit.lasting_url`
+        return hmac.compare_digest(query[PROOF], visit.proof_of(query))
+    given = re.fullmatch("([0-9]{1,15})-[0-9a-f]{32}", query.get(PROOF, ""))
     return (
         given is not None
         and hmac.compare_digest(given[0], _proof(visit.link, int(given[1])))

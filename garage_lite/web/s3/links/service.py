@@ -13,8 +13,8 @@ from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.share_links import LinkKind, find_link
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.i18n import preferred, translate
-from garage_lite.web.s3.links import download, folder, password, upload
+from garage_lite.web.i18n import translate
+from garage_lite.web.s3.links import assets, download, folder, password, upload
 from garage_lite.web.s3.links.pages import Pages, script_reply
 from garage_lite.web.s3.links.visit import Refusal, Visit
 from garage_lite.web.s3.protocol.context import S3Context
@@ -47,6 +47,8 @@ async def serve_link(context: S3Context, exchange: HttpExchange) -> HttpResponse
     method = request.method if request.method in ("HEAD", "PUT") else "GET"
     request.operation = find_operation(method, Scope.OBJECT, {}, {})
     request.verified = ANONYMOUS
+    if request.key.startswith(assets.KEY_PREFIX) and (asset := assets.asset_response(request)):
+        return asset
     visit = await _visit(context, exchange, request)
     link = visit.link
     if blocks(visit.files.bucket, Block.POLICY):
@@ -109,4 +111,4 @@ def _text_of(error: Exception, status: int) -> str:
 
 
 def _pages(request: S3Request) -> Pages:
-    return Pages(preferred(request.header("accept-language") or ""))
+    return Pages(request.header("accept-language") or "")

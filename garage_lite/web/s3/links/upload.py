@@ -23,7 +23,7 @@ from garage_lite.core.model.file_dates import Headers, with_file_date
 from garage_lite.core.store.link_usage import LinkFull, LinkUsage, received
 from garage_lite.core.store.share_links import find_link, token_text
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.i18n import size_text, time_text
+from garage_lite.web.i18n import size_text
 from garage_lite.web.media_types import media_type
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
@@ -161,7 +161,7 @@ def _headers(request: S3Request, key: bytes) -> Headers:
 
 
 def _page(visit: Visit) -> HttpResponse:
-    t, until = visit.pages.t, time_text(visit.pages.language, visit.link.expires_ms)
+    t, until = visit.pages.t, visit.pages.until(visit.link.expires_ms)
     states = ("waiting", "sent", "interrupted", "retry", "summary", "skipped", "folder")
     texts = " ".join(f'data-{name}="{t(f"links.upload_{name}")}"' for name in states)
     content = (
@@ -171,6 +171,6 @@ def _page(visit: Visit) -> HttpResponse:
         f'<noscript><p class="error">{t("links.needs_script")}</p></noscript>'
         '<p role="status"></p><p id="skipped" aria-live="polite"></p>'
         f'<ul class="uploads" {texts}></ul>'
-        f"<small>{t('sharing.until', when=until)}</small><script>{UPLOAD_SCRIPT}</script>"
+        f"{until}<script>{UPLOAD_SCRIPT}</script>"
     )
     return visit.pages.page(t("links.upload_title"), content)

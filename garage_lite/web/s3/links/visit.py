@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hmac
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, urlencode
@@ -40,7 +42,27 @@ class Visit:
         """Return the relative URL of another page of the link. It is safe in an HTML attribute."""
         if self.link.password_hash:
             query[PROOF] = self.request.query[PROOF]
-        return "?" + urlencode(query, quote_via=quote).replace("&", "&amp;")
+        return _url(query)
+
+    def lasting_url(self, **query: str) -> str:
+        """Like `url`, for a query that names one exact content. It is the same at every visit.
+
+        With a password, its proof therefore does not expire, and opens nothing but this content.
+        """
+        if self.link.password_hash:
+            query[PROOF] = self.proof_of(query)
+        return _url(query)
+
+    def proof_of(self, query: Mapping[str, str]) -> str:
+        fields = urlencode(
+            sorted(pair for pair in query.items() if pair[0] != PROOF), errors="replace"
+        )
+        signed = f"{self.link.token}?{fields}".encode()
+        return hmac.digest(self.link.password_hash.encode(), signed, "sha256")[:16].hex()
+
+
+def _url(query: Mapping[str, str]) -> str:
+    return "?" + urlencode(query, quote_via=quote).replace("&", "&amp;")
 
 
 def base_name(key: str) -> str:

@@ -57,6 +57,7 @@ export function Tab({ bucket, query, reload }) {
   const { entries } = folder;
   const shared = { bucket, at, entries, selection, open };
   const View = view === "grid" ? Grid : List;
+  const isCovered = Boolean(dialog.name);
   const isEmpty = entries?.length === 0 && !folder.reading && !folder.stopped;
   useExistingFolder(
     bucket.id,
@@ -71,7 +72,7 @@ export function Tab({ bucket, query, reload }) {
       <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
       ${checking && html`<${Spinner} text=${t("files.checking")} />`}
       <${Status} folder=${folder} search=${search} packing=${packing} />
-      ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder }} />`}
+      ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
       ${isEmpty && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
       <${More} folder=${folder} />
     <//>

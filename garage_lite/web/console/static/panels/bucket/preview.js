@@ -1,24 +1,25 @@
-// The dialog for one file: preview, download, share and delete. Content never runs in the console:
-// images, audio and video use media elements, a PDF goes to the browser's own viewer, and
+// The dialog for a file that is no photo or video: preview, download, share and delete. Content never
+// runs in the console: audio uses a media element, a PDF goes to the browser's own viewer, and
 // everything else is shown as text.
 import { responseError } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { mediaKind } from "../../photos/kinds.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useEffect, useLayoutEffect, useState } from "../../view.js";
-import { contentOf, isHeic, kindOf } from "./browser/content.js";
+import { contentOf, kindOf } from "./browser/content.js";
 import { decodeText } from "./browser/decode.js";
 import { baseName, isFolder } from "./browser/folder.js";
 
 const TEXT_BYTES = 64 * 1024;
 /** The arrow keys have their own meaning in these elements. */
-const USES_ARROWS = "audio, video, input";
+const USES_ARROWS = "audio, input";
 
 /** `folder` is a result of `useFolder`. `open(name, entry)` replaces the dialog. */
 export function Preview({ bucket, object, folder, open, close }) {
   const name = baseName(object.key);
-  const files = (folder.entries ?? []).filter(({ key }) => !isFolder(key));
+  const files = (folder.entries ?? []).filter((entry) => !isFolder(entry.key) && !mediaKind(entry));
   const index = files.findIndex(({ key }) => key === object.key);
   const [previous, next] = index < 0 ? [] : [files[index - 1], files[index + 1]];
   const show = (entry) => entry && open("preview", entry);
@@ -41,19 +42,29 @@ export function Preview({ bucket, object, folder, open, close }) {
     return () => removeEventListener("keydown", pressed);
   });
   const step = (entry, text) =>
-    html`<button class="button small" aria-disabled=${entry ? "false" : "true"} onClick=${() => show(entry)}>${t(text)}</button>`;
+    html`<button class="button small" aria-disabled=${entry ? "false" : "true"}
+      onClick=${() => show(entry)}>${t(text)}</button>`;
+  const label = (icon, text) =>
+    html`<${Icon} name=${icon} /><span class="wide-label">${t(text)}</span>`;
+  const action = (dialog, icon, text, style = "") =>
+    html`<button class="button ${style}" onClick=${() => open(dialog, object)}>${label(icon, text)}</button>`;
   return html`
     <${Dialog} title=${sanitizeName(name)} close=${close} wide>
-      ${files.length > 1 && html`<div class="spread">${step(previous, "browser.previous")}${step(next, "browser.next")}</div>`}
+      ${
+        files.length > 1 &&
+        html`<div class="spread">
+        ${step(previous, "browser.previous")}${step(next, "browser.next")}</div>`
+      }
       <div class="stack preview"><${Content} key=${object.key} bucket=${bucket.id} object=${object} /></div>
       <dl class="facts"><dt>${t("files.size")}</dt><dd>${bytes(object.size)}</dd>
         <dt>${t("files.modified")}</dt><dd>${dateTime(object.modified)}</dd>
         <dt class="wide-only">${t("preview.key")}</dt><dd class="mono wide-only">${sanitizeName(object.key)}</dd></dl>
       <div class="actions">
-        <button class="button danger quiet" onClick=${() => open("delete", object)}><${Icon} name="trash" /><span class="wide-label">${t("delete")}</span></button>
-        ${bucket.versioning && html`<button class="button" onClick=${() => open("history", object)}><${Icon} name="history" /><span class="wide-label">${t("versions.history")}</span></button>`}
-        <button class="button" onClick=${() => open("share", object)}><${Icon} name="share" /><span class="wide-label">${t("share")}</span></button>
-        <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}><${Icon} name="down" /><span class="wide-label">${t("download")}</span></a>
+        ${action("delete", "trash", "delete", "danger quiet")}
+        ${bucket.versioning && action("history", "history", "versions.history")}
+        ${action("share", "share", "share")}
+        <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}>
+          ${label("down", "download")}</a>
         <button class="button" onClick=${close}>${t("close")}</button></div>
     <//>`;
 }
@@ -63,18 +74,16 @@ function Content({ bucket, object }) {
   const kind = kindOf(object.key);
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
   if (!kind) return html`<${Text} bucket=${bucket} object=${object} />`;
-  if (broken)
-    return html`<p class="look soft">${t(isHeic(object.key) ? "browser.no_heic" : "browser.broken")}</p>`;
+  if (broken) return html`<p class="look soft">${t("browser.broken")}</p>`;
   if (kind === "pdf") {
     if (!navigator.pdfViewerEnabled)
       return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
-    return html`<iframe class="look-pdf" src="${contentOf(bucket, object.key, "pdf")}#navpanes=0" title=${sanitizeName(object.key)}></iframe>`;
+    return html`<iframe class="look-pdf" src="${contentOf(bucket, object.key, "pdf")}#navpanes=0"
+      title=${sanitizeName(object.key)}></iframe>`;
   }
   const source = contentOf(bucket, object.key, "media");
   const failed = () => setBroken(true);
-  if (kind === "img")
-    return html`<div class="look"><img src=${source} alt=${object.key} onError=${failed} /></div>`;
-  return html`<div class="look"><${kind} src=${source} controls preload="metadata" onError=${failed} /></div>`;
+  return html`<div class="look"><audio src=${source} controls preload="metadata" onError=${failed} /></div>`;
 }
 
 function Text({ bucket, object }) {

@@ -59,7 +59,7 @@ function Matches({ bucket, search, ended }) {
     isFolder(key) ? { at: key } : { at: parentOf(key), search: baseName(key) };
   const row = ({ key, size }) => html`<li key=${key}>
     <a class="row-link file" href=${to("buckets", bucket.id, "files", place(key))}>
-      <${Icon} name=${iconOf(key)} /><span>${labelOf(key, "")}</span></a>
+      <${Icon} name=${iconOf({ key, size })} /><span>${labelOf(key, "")}</span></a>
     ${!isFolder(key) && html`<span class="soft small-text">${bytes(size)}</span>`}</li>`;
   const all = html`<a href=${to("buckets", bucket.id, "files", { search })}>
     ${t("finder.all", { n: found.total })}</a>`;

@@ -8,6 +8,7 @@ import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
+import { MissingThumbnails } from "./browser/missing-thumbnails.js";
 import { nameOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
@@ -45,6 +46,7 @@ export function ShareDialog({ bucket, object, close }) {
           link.id &&
           html`<a href=${to("buckets", bucket.id, "access")} onClick=${close}>${t("links.manage")}</a>`
         }</p>
+        ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${object.key} />`}
         ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
         ${
           link.id

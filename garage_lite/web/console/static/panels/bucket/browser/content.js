@@ -1,21 +1,39 @@
 // The addresses of a file's content, its kind, and downloads of archives.
 import { request } from "../../../api.js";
+import { mediaKind, needsThumbnail } from "../../../photos/kinds.js";
+import { bytes, dateTime, sanitizeName } from "../../../texts.js";
 
 const KINDS = {
-  img: /\.(png|jpe?g|jfif|gif|webp|avif|bmp|hei[cf])$/i,
   audio: /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i,
-  video: /\.(mp4|m4v|webm|ogv|mov)$/i,
   pdf: /\.pdf$/i,
 };
 
-/** Return a key of KINDS, or undefined for a file that may be text. */
+/** Return a key of KINDS, or undefined for a photo, a video or a file that may be text. */
 export const kindOf = (key) => Object.keys(KINDS).find((kind) => KINDS[kind].test(key));
-
-/** Few browsers decode this format. The preview that an iPhone embeds in it needs the same decoder. */
-export const isHeic = (key) => /\.hei[cf]$/i.test(key);
 
 export const contentOf = (bucket, key, view) =>
   `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
+
+export const thumbnailOf = (bucket, key, { id }) =>
+  `/api/objects/${bucket}/thumbnail?${new URLSearchParams({ key, id })}`;
+
+/** Describe an entry for the grid and the viewer. Its URLs name the content, so browsers keep it. */
+export function photoOf(bucket, entry) {
+  const { key, content, thumbnail } = entry;
+  const source = `${contentOf(bucket, key, "media")}&${new URLSearchParams({ content })}`;
+  const own = needsThumbnail(entry) ? null : source;
+  return {
+    entry,
+    name: sanitizeName(key.split("/").at(-1)),
+    details: `${dateTime(entry.modified)} · ${bytes(entry.size)}`,
+    kind: mediaKind(entry),
+    source,
+    download: contentOf(bucket, key),
+    thumbnail: thumbnail ? thumbnailOf(bucket, key, thumbnail) : own,
+    width: thumbnail?.width,
+    height: thumbnail?.height,
+  };
+}
 
 /** The node accepts 256 KiB in one form. */
 const FORM_BYTES = 250_000;

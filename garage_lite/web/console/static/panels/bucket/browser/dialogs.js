@@ -1,6 +1,7 @@
 // Chooses the dialog that is open over the file browser.
 import { request } from "../../../api.js";
 import { Field, FormDialog } from "../../../parts/dialog.js";
+import { mediaKind } from "../../../photos/kinds.js";
 import { go } from "../../../router.js";
 import { t } from "../../../texts.js";
 import { html } from "../../../view.js";
@@ -12,6 +13,7 @@ import { HistoryDialog } from "../versions/history.js";
 import { Actions } from "./actions.js";
 import { typedFolder } from "./folder-names.js";
 import { MoveDialog } from "./move.js";
+import { PhotoViewer } from "./photo-viewer.js";
 
 /**
  * A dialog is about one `entry` or about the selection. `keys` lists its files and folders. If the
@@ -20,7 +22,8 @@ import { MoveDialog } from "./move.js";
  */
 export function Dialogs({ name, entry, keys, everything, ...shared }) {
   const { bucket, close, changed } = shared;
-  if (name === "preview") return html`<${Preview} ...${shared} object=${entry} />`;
+  if (name === "preview")
+    return html`<${mediaKind(entry) ? PhotoViewer : Preview} ...${shared} object=${entry} />`;
   if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
   if (name === "share")
     return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;

@@ -1,172 +1,127 @@
-// The grid view. The node has no image library, so the browser draws each image that scrolls into
-// view: from its embedded preview if it has one, and otherwise from the whole file.
-import { Icon } from "../../../parts/icon.js";
+// The grid view. For those who may write, it also makes the thumbnails that are missing.
 import { Notice } from "../../../parts/status.js";
+import { loadStyle } from "../../../photos/dom.js";
+import { isSystemFile, mediaKind } from "../../../photos/kinds.js";
+import { Tiles } from "../../../photos/tiles.js";
 import { bytes, t } from "../../../texts.js";
-import { html, useEffect, useMemo, useRef, useState } from "../../../view.js";
-import { contentOf, isHeic, kindOf } from "./content.js";
-import { embeddedPreview, HEAD_BYTES } from "./exif.js";
-import { ActionsButton, EntryLink, iconOf, SelectBox } from "./list.js";
+import { mayWrite } from "../../../user.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../../view.js";
+import { photoOf } from "./content.js";
+import { isFolder } from "./folder.js";
+import { ActionsButton, EntryLink, SelectBox } from "./list.js";
+import { canMake, costOf, isKnown, thumbnailFor } from "./thumbnails.js";
 
-const IMAGE_BYTES = 16_000_000;
-/** The grid asks before whole images take its downloads beyond this. Embedded previews always load. */
-const FIRST_BUDGET_BYTES = 4_000_000;
+/** The grid asks before it downloads more originals than this: 20 seconds of a 10 Mbps link. */
+const FIRST_BUDGET_BYTES = 25_000_000;
 /** What the user allows with each answer. */
 const BUDGET_BYTES = 200_000_000;
-const DOWNLOADS = 2;
-const PIXELS = 240;
 
-const mayHavePreview = ({ key, size }) => /\.jpe?g$/i.test(key) && size > HEAD_BYTES;
-/** The bytes that a job downloads next. The range has an end, because the file may have grown since it was listed. */
-const costOf = ({ entry, isWhole }) => (isWhole ? entry.size : HEAD_BYTES);
+/** Makes thumbnails for the plain tiles in view, one at a time and within the budget. */
+class Maker {
+  #allowed = navigator.connection?.saveData ? 0 : FIRST_BUDGET_BYTES;
+  #tried = new WeakSet();
+  #download = null;
+  #isPaused = false;
+  tiles = new Tiles(() => this.#startNext());
 
-/** Loads the thumbnails that are in view, a few at a time and within the budget. */
-class Thumbnails {
   constructor(bucket, setWaitingBytes) {
-    Object.assign(this, {
-      bucket,
-      setWaitingBytes,
-      spent: 0,
-      allowed: FIRST_BUDGET_BYTES,
-      running: 0,
-      showsHeic: null,
-    });
-    this.jobs = new Map();
-    this.visible = new Set();
-    this.observer = new IntersectionObserver(
-      (changes) => {
-        for (const { target, isIntersecting } of changes) {
-          if (isIntersecting && this.jobs.has(target)) this.visible.add(target);
-          else this.visible.delete(target);
-        }
-        this.startNext();
-      },
-      { rootMargin: "200px" },
-    );
+    Object.assign(this, { bucket, setWaitingBytes });
   }
 
-  /** Draw `entry` on `canvas` once that is in view, then call `done`. Returns a function that cancels. */
-  add(canvas, entry, done) {
-    const controller = new AbortController();
-    this.watch(canvas, { entry, done, signal: controller.signal, isWhole: !mayHavePreview(entry) });
-    return () => {
-      this.forget(canvas);
-      controller.abort();
-    };
+  /** The viewer gets the whole link while it is open. */
+  setPaused(isPaused) {
+    this.#isPaused = isPaused;
+    if (isPaused) this.#download?.abort();
+    else this.#startNext();
   }
 
-  watch(canvas, job) {
-    this.jobs.set(canvas, job);
-    this.observer.observe(canvas);
+  allowMore() {
+    this.#allowed = BUDGET_BYTES;
+    this.#startNext();
   }
 
-  forget(canvas) {
-    this.observer.unobserve(canvas);
-    this.jobs.delete(canvas);
-    this.visible.delete(canvas);
+  #startNext() {
+    if (this.#download || this.#isPaused) return;
+    const cost = ({ photo }) => (isKnown(this.bucket.id, photo.entry) ? 0 : costOf(photo.entry));
+    const waiting = this.tiles
+      .plain()
+      .filter((tile) => !this.#tried.has(tile))
+      .filter(({ photo: { entry } }) => canMake(entry) && mayWrite(this.bucket, entry.key));
+    const tile = waiting.find((each) => cost(each) <= this.#allowed);
+    this.setWaitingBytes(tile ? 0 : waiting.reduce((sum, each) => sum + cost(each), 0));
+    if (!tile) return;
+    this.#allowed -= cost(tile);
+    this.#make(tile);
   }
 
-  resume() {
-    this.allowed = this.spent + BUDGET_BYTES;
-    this.startNext();
-  }
-
-  /** Start the cheapest jobs first, so that whole images get only the budget that previews leave. */
-  startNext() {
-    const waiting = [...this.visible]
-      .map((canvas) => [canvas, this.jobs.get(canvas)])
-      .filter(([, { entry }]) => !isHeic(entry.key) || this.showsHeic !== false)
-      .sort(([, a], [, b]) => costOf(a) - costOf(b));
-    let waitingBytes = 0;
-    for (const [canvas, job] of waiting) {
-      const cost = costOf(job);
-      if (cost > HEAD_BYTES && this.spent + cost > this.allowed) waitingBytes += cost;
-      else if (this.running < DOWNLOADS) this.start(canvas, job);
+  async #make(tile) {
+    const { signal } = (this.#download = new AbortController());
+    this.#tried.add(tile);
+    try {
+      const made = await thumbnailFor(this.bucket.id, tile.photo.entry, signal);
+      if (made) await this.tiles.show(tile, made);
+    } catch (error) {
+      // The tile keeps its icon, and the viewer says what is wrong with the file.
+      if (signal.aborted) this.#tried.delete(tile);
+      else console.warn(error);
     }
-    this.setWaitingBytes(waitingBytes);
-  }
-
-  start(canvas, job) {
-    this.forget(canvas);
-    this.spent += costOf(job);
-    this.running += 1;
-    // An image that cannot be loaded keeps its icon. Its preview says why.
-    this.load(canvas, job)
-      .catch(() => {})
-      .then(() => {
-        this.running -= 1;
-        this.startNext();
-      });
-  }
-
-  async load(canvas, job) {
-    const { entry, signal, isWhole } = job;
-    const response = await fetch(contentOf(this.bucket, entry.key, "media"), {
-      headers: { Range: `bytes=0-${costOf(job) - 1}` },
-      signal,
-    });
-    if (!response.ok) return;
-    const source = isWhole
-      ? { blob: await response.blob() }
-      : embeddedPreview(await response.arrayBuffer());
-    const image = source && (await createImageBitmap(source.blob).catch(() => null));
-    if (isHeic(entry.key)) this.showsHeic ||= Boolean(image);
-    if (image) {
-      this.draw(canvas, image, source.matrix);
-      job.done();
-    } else if (!isWhole && entry.size <= IMAGE_BYTES && !signal.aborted)
-      this.watch(canvas, { ...job, isWhole: true });
-  }
-
-  draw(canvas, image, matrix = [1, 0, 0, 1]) {
-    const side = Math.min(image.width, image.height);
-    canvas.width = canvas.height = PIXELS;
-    const context = canvas.getContext("2d");
-    context.imageSmoothingQuality = "high";
-    context.setTransform(...matrix, PIXELS / 2, PIXELS / 2);
-    context.drawImage(
-      image,
-      (image.width - side) / 2,
-      (image.height - side) / 2,
-      side,
-      side,
-      -PIXELS / 2,
-      -PIXELS / 2,
-      PIXELS,
-      PIXELS,
-    );
-    image.close();
+    this.#download = null;
+    this.#startNext();
   }
 }
 
-export function Grid({ entries, ...shared }) {
+export function Grid({ entries, folder, isCovered, ...shared }) {
   const [waitingBytes, setWaitingBytes] = useState(0);
-  const thumbnails = useMemo(
-    () => new Thumbnails(shared.bucket.id, setWaitingBytes),
-    [shared.bucket.id],
-  );
-  const resume = html`<button class="button small" onClick=${() => thumbnails.resume()}>${t("browser.load_thumbnails")}</button>`;
+  const [isStyled, setStyled] = useState(false);
+  const maker = useMemo(() => new Maker(shared.bucket, setWaitingBytes), [shared.bucket.id]);
+  useEffect(() => {
+    loadStyle("./photos.css").finally(() => setStyled(true));
+    return () => {
+      maker.setPaused(true);
+      maker.tiles.close();
+    };
+  }, [maker]);
+  useEffect(() => maker.setPaused(isCovered), [maker, isCovered]);
+  if (!isStyled) return null;
+  const tile = (entry) => html`<li key=${entry.key}>
+    <${EntryLink} entry=${entry} ...${shared}>
+      <${Frame} key=${entry.content} bucket=${shared.bucket.id} entry=${entry} tiles=${maker.tiles} /><//>
+    <${SelectBox} entry=${entry} ...${shared} /><${ActionsButton} entry=${entry} ...${shared} /></li>`;
+  const shown = entries.filter(({ key }) => !isSystemFile(key));
+  const hidden = entries.length - shown.length;
+  const allow = html`<button class="button small" onClick=${() => maker.allowMore()}>${t("photos.make")}</button>`;
   return html`<div class="stack">
-    <ul class="tiles">${entries.map(
-      (entry) => html`<li key=${entry.key}>
-      <${EntryLink} entry=${entry} ...${shared}>
-        <${Thumbnail} key=${`${entry.size} ${entry.modified}`} entry=${entry} thumbnails=${thumbnails} /><//>
-      <${SelectBox} entry=${entry} ...${shared} /><${ActionsButton} entry=${entry} ...${shared} /></li>`,
-    )}</ul>
-    ${waitingBytes > 0 && html`<div class="tiles-paused"><${Notice} action=${resume}>${t("browser.thumbnails_paused", { size: bytes(waitingBytes) })}<//></div>`}</div>`;
+    <ul class="tiles">${shown.map(tile)}</ul>
+    ${folder.hasMore && !folder.error && html`<${End} key=${entries.length} reached=${folder.more} />`}
+    ${hidden > 0 && html`<p class="soft small-text">${t("photos.system_files", { n: hidden })}</p>`}
+    ${
+      waitingBytes > 0 &&
+      html`<div class="tiles-paused">
+        <${Notice} action=${allow}>${t("photos.paused", { size: bytes(waitingBytes) })}<//></div>`
+    }</div>`;
 }
 
-function Thumbnail({ entry, thumbnails }) {
-  const canvas = useRef(null);
-  const [drawn, setDrawn] = useState(false);
-  const wanted =
-    kindOf(entry.key) === "img" &&
-    entry.size > 0 &&
-    (entry.size <= IMAGE_BYTES || mayHavePreview(entry));
-  useEffect(
-    () => (wanted ? thumbnails.add(canvas.current, entry, () => setDrawn(true)) : undefined),
-    [],
+/** Call `reached` when the user scrolls near this place. */
+function End({ reached }) {
+  const place = useRef(null);
+  const latest = useRef(null);
+  latest.current = reached;
+  useEffect(() => {
+    const moved = (changes) => changes.at(-1).isIntersecting && latest.current();
+    const observer = new IntersectionObserver(moved, { rootMargin: "600px" });
+    observer.observe(place.current);
+    return () => observer.disconnect();
+  }, []);
+  return html`<div ref=${place}></div>`;
+}
+
+/** `tiles` puts the picture in this element, so it has no children here. */
+function Frame({ bucket, entry, tiles }) {
+  const frame = useRef(null);
+  const kind = mediaKind(entry);
+  useLayoutEffect(
+    () => (kind ? tiles.add(frame.current, photoOf(bucket, entry)) : undefined),
+    [tiles, entry.thumbnail?.id],
   );
-  return html`<div class="thumbnail ${drawn ? "drawn" : ""}"><${Icon} name=${iconOf(entry.key)} />
-    ${wanted && html`<canvas ref=${canvas} width="1" height="1" aria-hidden="true"></canvas>`}</div>`;
+  return html`<span ref=${frame} class="thumbnail" data-kind=${isFolder(entry.key) ? "folder" : kind}></span>`;
 }

@@ -1,15 +1,16 @@
 // The list view, and the parts of an entry that the grid view shares.
 import { Icon } from "../../../parts/icon.js";
+import { mediaKind } from "../../../photos/kinds.js";
 import { to } from "../../../router.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
-import { kindOf } from "./content.js";
 import { FolderSize } from "./folder-size.js";
 import { isFolder } from "./folder.js";
 import { AllBox, EntryBox } from "./selection.js";
 
-export const iconOf = (key) =>
-  isFolder(key) ? "folder" : kindOf(key) === "img" ? "image" : "file";
+const MEDIA_ICONS = { image: "image", video: "play" };
+export const iconOf = (entry) =>
+  isFolder(entry.key) ? "folder" : (MEDIA_ICONS[mediaKind(entry)] ?? "file");
 
 /** Return the name to show. A search result also has the path of its subfolder. */
 export const labelOf = (key, at) => sanitizeName(key.slice(at.length).replace(/\/$/, "")) || "/";
@@ -44,7 +45,7 @@ export function List({ entries, order, setOrder, ...shared }) {
       <tbody>${entries.map(
         (entry) => html`<tr key=${entry.key}>
         <td class="box-cell"><${SelectBox} entry=${entry} ...${shared} /></td>
-        <td class="name-cell"><${EntryLink} entry=${entry} ...${shared}><${Icon} name=${iconOf(entry.key)} /><//></td>
+        <td class="name-cell"><${EntryLink} entry=${entry} ...${shared}><${Icon} name=${iconOf(entry)} /><//></td>
         <td class="number">${
           isFolder(entry.key)
             ? html`<${FolderSize} bucket=${shared.bucket}

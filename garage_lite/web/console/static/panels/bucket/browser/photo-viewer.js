@@ -1,0 +1,61 @@
+// Opens the full-screen viewer for the photos and videos of a folder or a search.
+import { withToast } from "../../../parts/toasts.js";
+import { loadStyle } from "../../../photos/dom.js";
+import { mediaKind } from "../../../photos/kinds.js";
+import { t } from "../../../texts.js";
+import { mayWrite } from "../../../user.js";
+import { useEffect, useLayoutEffect, useRef } from "../../../view.js";
+import { photoOf } from "./content.js";
+import { canMake, thumbnailFor } from "./thumbnails.js";
+
+const TEXTS = `actions close download full_screen next no_heic no_image no_video not_loaded
+  previous share zoom`.split(/\s+/);
+
+/** `folder` is a result of `useFolder`. `open(name, entry)` replaces the viewer with a dialog. */
+export function PhotoViewer({ bucket, object, folder, open, close }) {
+  const viewer = useRef(null);
+  const latest = useRef(null);
+  latest.current = folder;
+  const listed = () => (latest.current.entries ?? []).filter(mediaKind);
+  const photos = (entries) => entries.map((entry) => photoOf(bucket.id, entry));
+  const hasMore = () => latest.current.total > latest.current.entries?.length;
+  useLayoutEffect(() => {
+    let isOpen = true;
+    const start = async () => {
+      const [{ openViewer }] = await Promise.all([
+        import("../../../photos/viewer.js"),
+        loadStyle("./photos.css"),
+        loadStyle("../vendor/photoswipe-5.4.4.css"),
+      ]);
+      if (!isOpen) return;
+      const index = listed().findIndex(({ key }) => key === object.key);
+      viewer.current = openViewer({
+        photos: photos(index < 0 ? [object] : listed()),
+        index: Math.max(index, 0),
+        hasMore: hasMore(),
+        more: () => latest.current.hasMore && !latest.current.error && latest.current.more(),
+        texts: Object.fromEntries(TEXTS.map((name) => [name, t(`viewer.${name}`)])),
+        actions: {
+          share: ({ entry }) => open("share", entry),
+          actions: ({ entry }) => open("actions", entry),
+        },
+        // The original is in the browser's cache now, so its thumbnail costs no download.
+        shown: ({ entry }) =>
+          canMake(entry) &&
+          mayWrite(bucket, entry.key) &&
+          thumbnailFor(bucket.id, entry).catch(console.warn),
+        closed: close,
+      });
+    };
+    withToast(() => start().finally(() => viewer.current || close()));
+    return () => {
+      isOpen = false;
+      viewer.current?.close();
+    };
+  }, []);
+  useEffect(
+    () => viewer.current?.update(photos(listed()), hasMore()),
+    [folder.entries?.length, folder.hasMore],
+  );
+  return null;
+}

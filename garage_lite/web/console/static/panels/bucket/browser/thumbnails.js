@@ -1,0 +1,113 @@
+// Makes thumbnails for stored files and gives them to the node, which keeps them with the files.
+import { ApiError, responseError } from "../../../api.js";
+import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
+import { imageThumbnail, videoThumbnail } from "../../../photos/make.js";
+import { photoOf, thumbnailOf } from "./content.js";
+
+/** A larger image is not downloaded for its thumbnail. */
+const IMAGE_BYTES = 30_000_000;
+/** An estimate of what a browser reads of a video to show one frame. */
+const VIDEO_BYTES = 4_000_000;
+const RESULTS_MAX = 5000;
+
+/** The promised thumbnail of each content, since the listing on the screen may be older. */
+const results = new Map();
+let decodesHeic = null;
+/** A video that the browser is slow to open must not hold up the photos, so each kind has a queue. */
+const queues = { image: Promise.resolve(), video: Promise.resolve() };
+let uploading = 0;
+
+const idOf = (bucket, { key, content }) => `${bucket} ${content} ${key}`;
+
+function remember(bucket, entry, result) {
+  results.set(idOf(bucket, entry), result);
+  if (results.size > RESULTS_MAX) results.delete(results.keys().next().value);
+  result.catch(() => results.delete(idOf(bucket, entry)));
+  return result;
+}
+
+/** Decode one file at a time, to bound the memory. */
+function decode(kind, source) {
+  const made = queues[kind].then(() =>
+    (kind === "video" ? videoThumbnail : imageThumbnail)(source),
+  );
+  queues[kind] = Promise.allSettled([made]);
+  return made;
+}
+
+/**
+ * Return {url} if the node kept the thumbnail, and {blob} if it declined, as it does while the
+ * cluster has an older node. Return null if the file has changed or gone.
+ */
+async function store(bucket, { key, content }, { blob, width, height }) {
+  const query = new URLSearchParams({ key, content, width, height });
+  const response = await fetch(`/api/objects/${bucket}/thumbnail?${query}`, {
+    method: "PUT",
+    headers: { "X-Garage-Lite": "1" },
+    body: blob,
+  });
+  if (response.ok) return { url: thumbnailOf(bucket, key, (await response.json()).thumbnail) };
+  return response.status === 404 || response.status === 412 ? null : { blob };
+}
+
+/** Make the thumbnail of a local file while it is sent. `sent` resolves to the upload's response. */
+export async function keepUploaded(bucket, key, file, sent) {
+  const entry = { key, size: file.size };
+  if (!needsThumbnail(entry)) return;
+  const made = decode(mediaKind(entry), file).catch(console.warn);
+  // The list of uploads reports a failure.
+  const { content } = await sent.catch(() => ({}));
+  if (!content) return;
+  const stored = { key, content };
+  uploading += 1;
+  await remember(
+    bucket,
+    stored,
+    made.then((found) => found && store(bucket, stored, found)),
+  ).finally(() => (uploading -= 1));
+}
+
+/** Whether `thumbnailFor` downloads nothing for this entry. */
+export const isKnown = (bucket, entry) => results.has(idOf(bucket, entry));
+
+/** Whether the entry lacks a thumbnail that this browser may be able to make. */
+export const canMake = (entry) =>
+  !entry.thumbnail &&
+  needsThumbnail(entry) &&
+  costOf(entry) <= IMAGE_BYTES &&
+  !(isHeic(entry.key) && decodesHeic === false);
+
+/** The bytes that making the thumbnail downloads. */
+export const costOf = (entry) =>
+  mediaKind(entry) === "video" ? Math.min(entry.size, VIDEO_BYTES) : entry.size;
+
+async function download(url, size, signal) {
+  const response = await fetch(url, { signal, priority: "low" }).catch((error) => {
+    throw signal?.aborted ? error : new ApiError(0, "Unreachable", error.message);
+  });
+  if (response.ok && !(response.headers.get("Content-Length") > size)) return response.blob();
+  if (!response.ok && response.status !== 404 && response.status !== 403)
+    throw responseError(response.status, await response.text());
+  await response.body.cancel(); // The file has gone, is not readable, or was replaced.
+  return null;
+}
+
+async function makeFromNode(bucket, entry, signal) {
+  const { kind, source } = photoOf(bucket, entry);
+  if (kind === "video") return decode(kind, source);
+  const file = await download(source, entry.size, signal);
+  const made = file && (await decode(kind, file));
+  if (file && isHeic(entry.key)) decodesHeic ||= Boolean(made);
+  return made;
+}
+
+/** Return the result of `store`, or null if this browser cannot decode the file. */
+export function thumbnailFor(bucket, entry, signal) {
+  const make = async () => {
+    const made = await makeFromNode(bucket, entry, signal);
+    return made && store(bucket, entry, made);
+  };
+  return results.get(idOf(bucket, entry)) ?? remember(bucket, entry, make());
+}
+
+addEventListener("beforeunload", (event) => uploading && event.preventDefault());

@@ -1,0 +1,432 @@
+"""Tests the grid, the viewer and the making of thumbnails, in the console and through links."""
+
+import re
+from contextlib import contextmanager
+from urllib.parse import urlsplit
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser import NAME, check_accessible, check_fits, opened, picture
+from tests.e2e.client import Client
+from tests.e2e.photos import Traffic, noisy, video, with_exif
+from tests.waiting import until
+
+DESKTOP = {"viewport": {"width": 1280, "height": 800}}
+PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touch": True}
+SIDEWAYS = {"width": 844, "height": 390}
+IMAGES = ("thumbnail?", "thumbnail=", "content=")
+"""Parts of the URLs of thumbnails and originals."""
+SHOWN = '.pswp__item[aria-hidden="false"]'
+HEIC = b"\0\0\0\x0cftypheic".ljust(40_000, b"\0")
+CORNERS = """(image) => {
+  const context = new OffscreenCanvas(100, 100).getContext("2d");
+  context.setTransform(new DOMMatrix().translate(50, 50)
+    .multiply(new DOMMatrix(getComputedStyle(image).transform)));
+  context.drawImage(image, -50, -50, 100, 100);
+  return [[9, 9], [90, 9], [9, 90], [90, 90]].map(([x, y]) => {
+    const [red, green, blue] = context.getImageData(x, y, 1, 1).data;
+    return green > 12 ? "-" : red > 240 ? "r" : blue > 240 ? "b" : "-";
+  }).join("");
+}"""
+SCREEN_IS_DRAWN = """() => [...document.querySelectorAll(".tiles > li")]
+  .filter((tile) => tile.getBoundingClientRect().top < innerHeight + 90)
+  .every((tile) => tile.querySelector(".drawn")) && document.querySelector(".drawn")"""
+
+
+class Album:
+    """A bucket of its own, and the ways to fill and open it."""
+
+    def __init__(self, node, name):
+        self.node, self.client = node, Client(node)
+        self.at = self.client.bucket(name)
+        self.id = self.at.rpartition("/")[2]
+
+    def put(self, files):
+        """Store files without thumbnails, as an S3 client does."""
+        for key, content in files.items():
+            assert self.client.call("PUT", f"{self.at}/content", content, key=key).status == 200
+
+    def thumbnails(self, prefix=""):
+        listed = self.client.ask("GET", self.at, prefix=prefix)["objects"]
+        return {each["key"]: each["thumbnail"] for each in listed if each["thumbnail"]}
+
+    def upload(self, page, files, directory):
+        for name, content in files.items():
+            (directory / name).write_bytes(content)
+        page.get_by_test_id("files").set_input_files([directory / name for name in files])
+
+    def open(self, page, view="grid"):
+        cookie = {"name": "gl_s", "value": self.node.log_in(), "url": self.node.url}
+        page.context.add_cookies([cookie])
+        page.add_init_script(f"if (origin !== 'null') localStorage.setItem('files view', '{view}')")
+        page.goto(f"{self.node.url}/#/buckets/{self.id}/files")
+
+    def link(self, key="", kind="folder", **options):
+        body = {"seconds": 3600, "kind": kind, **options}
+        link = self.client.ask("POST", f"{self.at}/links", body, key=key)
+        return link | {"url": f"http://{NAME}:{self.node.s3_port}{urlsplit(link['url']).path}"}
+
+    def show(self, page, place):
+        if place == "console":
+            self.open(page)
+        else:
+            page.goto(self.link()["url"])
+
+
+@pytest.fixture
+def album(node, request):
+    return Album(node, re.sub("[^a-z0-9]", "", request.node.name.lower())[-50:])
+
+
+def wait(page, condition):
+    until(condition, sleep=lambda seconds: page.wait_for_timeout(1000 * seconds))
+
+
+def holds(page, script):
+    """Wait for a condition. Playwright's own function needs `eval`, which the pages forbid."""
+    wait(page, lambda: page.evaluate(f"Boolean(({script})())"))
+
+
+def tile(page, name):
+    return page.locator(".tiles .file").filter(has=page.get_by_text(name, exact=True))
+
+
+def shown(page, name):
+    """Wait until the viewer has loaded this photo, and return its image."""
+    image = page.locator(f'{SHOWN} img.pswp__img[alt="{name}"]')
+    wait(page, lambda: image.evaluate("(image) => image.complete && image.naturalWidth"))
+    return image
+
+
+def has_size(page, image, width, height):
+    def size():
+        box = image.bounding_box()
+        return box["width"], box["height"]
+
+    wait(page, lambda: size() == pytest.approx((width, height), abs=2))
+
+
+def touch(page, *steps):
+    """Put fingers down at the first list of points, move them through the others, and lift them."""
+    session = page.context.new_cdp_session(page)
+    for index, points in enumerate(steps):
+        fingers = [{"x": x, "y": y, "id": n} for n, (x, y) in enumerate(points)]
+        kind = "touchMove" if index else "touchStart"
+        session.send("Input.dispatchTouchEvent", {"type": kind, "touchPoints": fingers})
+        page.evaluate("new Promise(requestAnimationFrame)")
+    session.send("Input.dispatchTouchEvent", {"type": "touchEnd", "touchPoints": []})
+    session.detach()
+
+
+@contextmanager
+def tab(page):
+    """Open another page of the same browser, which shares only its cache and cookies."""
+    with page.context.new_page() as other:
+        yield other, Traffic(other)
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_the_viewer_on_a_phone(browser, album, place):
+    with opened(browser, **PHONE) as (page, _):
+        photo = noisy(page, 1600, 1200)
+        album.put({"1.jpg": photo, "2.jpg": with_exif(photo, b"", 6), "._1.jpg": b"attributes"})
+        album.put({"3 <b>.HEIC": HEIC, "notes.txt": b"text", "more/a": b"1"})
+        album.show(page, place)
+        expect(page.locator(".tiles > li")).to_have_count(5)
+        check_fits(page)
+        check_accessible(page)
+        picture(page, f"photos-{place}-phone", full_page=False)
+        tile(page, "1.jpg").tap()
+        first = shown(page, "1.jpg")
+        has_size(page, first, 390, 292)
+        check_accessible(page)
+        picture(page, f"viewer-{place}-phone", full_page=False)
+        page.touchscreen.tap(195, 420)
+        page.touchscreen.tap(195, 420)
+        wait(page, lambda: first.bounding_box()["width"] > 1000)
+        page.keyboard.press("z")
+        has_size(page, first, 390, 292)
+        page.set_viewport_size(SIDEWAYS)
+        has_size(page, first, 520, 390)
+        picture(page, f"viewer-{place}-sideways", full_page=False)
+        touch(page, *([(x, 200)] for x in range(760, 0, -70)))
+        second = shown(page, "2.jpg")
+        has_size(page, second, 292, 390)
+        wait(page, lambda: abs(second.bounding_box()["x"] - 276) < 1)
+        touch(page, *([(420 - far, 200), (420 + far, 200)] for far in range(30, 130, 20)))
+        wait(page, lambda: second.bounding_box()["width"] > 500)
+        page.get_by_role("dialog").press("ArrowRight")
+        expect(page.locator(SHOWN)).to_contain_text("It is a HEIC file")
+        expect(page.locator(".viewer-name span")).to_have_text("3 <b>.HEIC")
+        picture(page, f"viewer-{place}-heic", full_page=False)
+        with page.expect_download() as download:
+            page.locator(SHOWN).get_by_role("link", name="Download").tap()
+        assert download.value.path().read_bytes() == HEIC
+        page.evaluate("history.back()")
+        expect(page.get_by_role("dialog")).to_have_count(0)
+        expect(page.locator(".tiles > li")).to_have_count(5)
+        picture(page, f"photos-{place}-sideways", full_page=False)
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_keys_zoom_video_and_the_next_page(browser, album, place):
+    with opened(browser, **DESKTOP) as (page, _):
+        small = noisy(page, 120, 90)
+        album.put({f"{n:03}.jpg": small for n in range(203)})
+        album.put({"a.webm": video(page, 60), "b.mp4": b"no video"})
+        album.show(page, place)
+        tile(page, "000.jpg").click()
+        image = shown(page, "000.jpg")
+        has_size(page, image, 1067, 800)
+        image.click()
+        wait(page, lambda: image.bounding_box()["width"] > 2000)
+        name, counter = page.locator(".viewer-name span"), page.locator(".pswp__counter")
+        wait(page, lambda: page.keyboard.press("End") or counter.inner_text() == "205 / 205")
+        expect(page.locator(SHOWN)).to_contain_text("can’t play this video")
+        page.keyboard.press("ArrowLeft")
+        expect(name).to_have_text("a.webm")
+        film = page.locator(f"{SHOWN} video")
+        wait(page, lambda: film.evaluate("(video) => video.duration === 60"))
+        box = film.bounding_box()
+        page.mouse.move(100, box["height"] - 22)
+        page.mouse.down()
+        page.mouse.move(1000, box["height"] - 22, steps=4)
+        page.mouse.up()
+        wait(page, lambda: film.evaluate("(video) => !video.seeking && video.currentTime > 40"))
+        picture(page, f"viewer-{place}-video", full_page=False)
+        page.get_by_role("button", name="Previous").click()
+        shown(page, "202.jpg")
+        expect(page.locator("video[src]")).to_have_count(0)
+        picture(page, f"viewer-{place}-desktop", full_page=False)
+        with page.expect_download() as download:
+            page.get_by_role("dialog").get_by_role("link", name="Download").click()
+        assert download.value.suggested_filename == "202.jpg"
+        page.keyboard.press("Escape")
+        expect(page.get_by_role("dialog")).to_have_count(0)
+        expect(page.locator(".tiles > li")).to_have_count(205)
+
+
+def test_an_upload_makes_upright_thumbnails(page, album, tmp_path):
+    photo = noisy(page, 1600, 1200, top="blue")
+    files = {"1.jpg": with_exif(photo, b"", 6), "2.png": noisy(page, 400, 300, "png", top="red")}
+    files |= {"3.webp": noisy(page, 900, 1200, "webp"), "4.webm": video(page, 170)}
+    files |= {"5.heic": HEIC, "6.jpg": bytes(50_000)}
+    album.open(page)
+    traffic = Traffic(page)
+    album.upload(page, files, tmp_path)
+    wait(page, lambda: len(album.thumbnails()) == 4)
+    sizes = [(each["width"], each["height"]) for each in album.thumbnails().values()]
+    assert sizes == [(1200, 1600), (400, 300), (900, 1200), (640, 360)]
+    expect(page.locator(".drawn")).to_have_count(4)
+    assert [each.evaluate(CORNERS) for each in page.locator(".drawn img").all()[:2]] == [
+        "-b-b",
+        "rr--",
+    ]
+    assert sum(traffic.sizes("view=media")) < 20_000
+    assert len(album.client.ask("GET", album.at)["objects"]) == len(files)
+    tile(page, "2.png").click()
+    page.get_by_role("dialog").get_by_role("button", name="Share").click()
+    expect(page.get_by_role("dialog")).to_contain_text("2.png")
+    expect(page.get_by_role("button", name="Create link")).to_be_visible()
+
+
+def test_an_upload_does_not_depend_on_its_thumbnail(watched, album, tmp_path):
+    page, seen = watched
+    seen.tolerated.append("/thumbnail?")
+    held = []
+    page.route("**/thumbnail?*", lambda route: held.append(route))
+    album.open(page)
+    album.upload(page, dict.fromkeys(["1.jpg", "2.jpg"], noisy(page, 800, 600)), tmp_path)
+    expect(page.locator(".tiles > li")).to_have_count(2)
+    wait(page, lambda: len(held) == 2)
+    for route in held:
+        route.fulfill(status=409, json={"code": "NotAllowedHere", "message": "older node"})
+    expect(page.locator(".drawn")).to_have_count(2)
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_embedded_previews_are_drawn_upright(page, album, place):
+    image, preview = (noisy(page, 160, 120, top=color) for color in ("blue", "red"))
+    image = image.ljust(1_700_000, b"\0")
+    made = place == "console"
+    photos = [
+        (with_exif(image, preview, 1, "<"), "rr--"),
+        (with_exif(image, preview, 6, ">"), "-r-r"),
+        (with_exif(image, preview, 8, "<"), "r-r-"),
+        (with_exif(image, b"damaged", 6, "<"), made and "-b-b"),
+        (with_exif(image, preview, 1, ">", start=2**31), made and "bb--"),
+    ]
+    album.put({f"{n}.JPG": each[0] for n, each in enumerate(photos)})
+    traffic, expected = Traffic(page), [colors for _, colors in photos if colors]
+    album.show(page, place)
+    drawn = page.locator(".drawn img")
+    expect(drawn).to_have_count(len(expected))
+    assert [each.evaluate(CORNERS) for each in drawn.all()] == expected
+    assert 0 < sum(traffic.sizes("=0.JPG")) < len(preview) + 6000
+    assert made or sum(traffic.sizes(*IMAGES)) < 100_000
+    with tab(page) as (again, traffic):
+        again.goto(page.url)
+        expect(again.locator(".drawn img")).to_have_count(len(expected))
+        assert traffic.sizes(*IMAGES) == []
+
+
+def test_large_previews_wait_for_the_visitor_to_scroll(page, album):
+    image, preview = noisy(page, 800, 600), noisy(page, 160, 120).ljust(60_000, b"\0")
+    album.put({f"{n}.jpg": with_exif(image, preview, 1) for n in range(40)})
+    traffic = Traffic(page)
+    page.goto(album.link()["url"], wait_until="networkidle")
+    expect(page.locator(".drawn")).to_have_count(16)
+    assert sum(traffic.sizes()) <= 1_500_000
+    page.mouse.wheel(0, 50)
+    wait(page, lambda: page.locator(".drawn").count() > 16)
+
+
+def test_a_writer_s_grid_makes_thumbnails_within_a_budget(page, album):
+    album.put({f"{n}.jpg": noisy(page, 160, 120).ljust(4_000_000, b"\0") for n in range(8)})
+    traffic = Traffic(page)
+    album.open(page)
+    expect(page.get_by_text("downloads 8 MB")).to_be_visible()
+    assert list(album.thumbnails()) == [f"{n}.jpg" for n in range(6)]
+    assert sum(traffic.sizes("view=media")) < 25_000_000
+    picture(page, "photos-paused")
+    page.get_by_role("button", name="Make thumbnails").click()
+    expect(page.locator(".drawn")).to_have_count(8)
+    assert len(album.thumbnails()) == 8
+
+
+@pytest.mark.parametrize("device", [DESKTOP, PHONE], ids=["desktop", "phone"])
+def test_sharing_a_folder_offers_to_make_its_thumbnails(browser, album, device):
+    with opened(browser, **device) as (page, _):
+        photo = noisy(page, 800, 600)
+        album.put(
+            {"1.jpg": photo, "2.heic": HEIC, "day/3.jpg": photo, "day/4.webm": video(page, 9)}
+        )
+        album.open(page, "list")
+        if device is PHONE:
+            page.get_by_role("button", name="More options", exact=True).click()
+        page.get_by_role("button", name="Share folder").click()
+        page.get_by_role("button", name="Create link").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog).to_contain_text("4 photos or videos have no thumbnail")
+        check_accessible(page)
+        picture(page, f"photos-offer-{page.viewport_size['width']}", full_page=False)
+        dialog.get_by_role("button", name="Make thumbnails").click()
+        expect(dialog).to_contain_text("3 thumbnails made")
+        expect(dialog).to_contain_text("could not read 1 file")
+        assert [*album.thumbnails(), *album.thumbnails("day/")] == [
+            "1.jpg",
+            "day/3.jpg",
+            "day/4.webm",
+        ]
+
+
+def visit(page, url, password=""):
+    """Look at the first screen and the first photo. Return the traffic of the screen and of all."""
+    with tab(page) as (other, traffic):
+        other.goto(url)
+        if password:
+            other.get_by_label("Password").fill(password)
+            other.get_by_role("button", name="Open").click()
+        holds(other, SCREEN_IS_DRAWN)
+        other.wait_for_load_state("networkidle")
+        screen = traffic.sizes()
+        assert not traffic.sizes("photoswipe")
+        picture(
+            other, f"album-{urlsplit(url).port}-{other.viewport_size['width']}", full_page=False
+        )
+        tile(other, "000.jpg").click()
+        shown(other, "000.jpg")
+        holds(other, "() => document.querySelector('img[alt=\"001.jpg\"]')?.complete")
+        return screen, traffic.sizes(*IMAGES)
+
+
+@pytest.mark.parametrize(("count", "pixels"), [(30, (4000, 3000)), (300, (1280, 960))])
+def test_a_screen_is_light_and_a_second_visit_loads_no_image(
+    browser, page, album, tmp_path, record_property, count, pixels
+):
+    photo = noisy(page, *pixels, quality=0.88)
+    assert len(photo) > (3_000_000 if count == 30 else 380_000)
+    album.open(page, "list")
+    album.upload(page, {f"{n:03}.jpg": photo + n.to_bytes(2) for n in range(count)}, tmp_path)
+    for prefix in ("0", "1", "2")[: -(-count // 100)]:
+        for done in range(5, min(count, 100) + 1, 5):
+            wait(page, lambda: len(album.thumbnails(prefix)) >= done)  # noqa: B023
+    for device, password in ((DESKTOP, ""), (PHONE, "1234")):
+        url = album.link(**{"password": password} if password else {})["url"]
+        with opened(browser, **device) as (guest, seen):
+            seen.tolerated.append("403 (Forbidden)")  # the password form
+            screen, images = visit(guest, url, password)
+            measured = f"{sum(screen)} bytes, {len(screen)} requests, photos of {len(photo)} bytes"
+            record_property(f"width {device['viewport']['width']}", measured)
+            assert sum(screen) <= 1_500_000 and len(screen) <= 50 and max(images) > len(photo)
+            assert visit(guest, url, password)[1] == []
+    page.evaluate("localStorage.setItem('files view', 'grid')")
+    assert visit(page, page.url)[1]
+    assert visit(page, page.url)[1] == []
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_a_replaced_photo_shows_its_new_content(browser, page, album, tmp_path, place):
+    url = album.link()["url"] if place == "link" else None
+    for color, corners in (("red", "rr--"), ("blue", "bb--")):
+        album.put({"1.jpg": noisy(page, 800, 600, top=color)})
+        with tab(page) as (writer, _):
+            album.open(writer)
+            expect(writer.locator(".drawn")).to_have_count(1)
+            url = url or writer.url
+        with tab(page) as (other, _):
+            other.goto(url)
+            assert other.locator(".drawn img").evaluate(CORNERS) == corners
+            tile(other, "1.jpg").click()
+            assert shown(other, "1.jpg").evaluate(CORNERS) == corners
+
+
+def test_a_link_to_one_photo_and_its_revocation(browser, album):
+    with opened(browser, **DESKTOP) as (page, seen):
+        seen.tolerated.append("404 (Not Found)")
+        album.put(dict.fromkeys(["1.jpg", "2.jpg", "3.jpg"], noisy(page, 800, 600)))
+        page.goto(album.link("1.jpg", "file")["url"])
+        has_size(page, shown(page, "1.jpg"), 1067, 800)
+        page.get_by_role("button", name="Close").click()
+        expect(page.get_by_role("link", name="Download")).to_be_visible()
+        picture(page, "link-one-photo")
+        link = album.link()
+        page.goto(link["url"])
+        album.client.ask("DELETE", f"/api/links/{link['id']}")
+        tile(page, "3.jpg").click()
+        expect(page.locator(SHOWN)).to_contain_text("could not be loaded")
+        page.reload()
+        expect(page.get_by_text("This link has expired")).to_be_visible()
+
+
+def test_a_link_works_without_javascript(browser, page, album):
+    album.put({f"{n:02}.jpg": noisy(page, 120, 90) for n in range(50)})
+    with opened(browser, java_script_enabled=False, **DESKTOP) as (guest, seen):
+        seen.tolerated += ["inline style", "sandboxed"]  # the browser's own page for an image
+        guest.goto(album.link()["url"])
+        expect(guest.locator("time")).to_have_text(re.compile(r"^\d+ \w+ \d{4}, \d\d:\d\d UTC$"))
+        expect(guest.get_by_role("link", name="Download all")).to_be_visible()
+        expect(guest.locator(".thumbnail img")).to_have_count(45)
+        picture(guest, "link-without-script", full_page=False)
+        guest.locator("a[rel=next]").click()
+        expect(guest.locator(".thumbnail img")).to_have_count(5)
+        tile(guest, "49.jpg").click()
+        assert guest.locator("body > img").bounding_box()["width"] == 120
+
+
+@pytest.mark.parametrize(
+    ("locale", "zone", "expected"),
+    [
+        ("en-GB", "Asia/Kolkata", r"^\d+ \w+ \d{4}, \d\d:\d\d$"),
+        ("en-US", "America/Denver", r"^\w+ \d+, \d{4}, \d+:\d\d.[AP]M$"),
+    ],
+)
+def test_link_pages_use_the_visitor_s_region(browser, album, locale, zone, expected):
+    with opened(browser, locale=locale, timezone_id=zone) as (page, _):
+        for link in (album.link(), album.link(kind="upload", limitBytes=9)):
+            page.goto(link["url"])
+            expect(page.locator("time")).to_have_text(re.compile(expected))
+            minute = page.evaluate("(ms) => new Date(ms).getMinutes()", link["until"])
+            expect(page.locator("time")).to_contain_text(f":{minute:02}")
