@@ -185,7 +185,7 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     client.ask("POST", f"{at}/delete", {"folder": "summer/"})
     page.goto(f"{node.url}/#/buckets/{bucket}/deleted")
     names = page.locator(".versions strong")
-    expect(names).to_have_text(["summer/IMG_2.txt", "summer/IMG_10.txt"])
+    expect(names).to_have_text(["summer"])
     page.get_by_role("searchbox").fill("img_2")
     page.keyboard.press("Enter")
     expect(names).to_have_text(["summer/IMG_2.txt"])
@@ -220,18 +220,18 @@ def test_ticked_files_are_restored_with_one_audit_entry(page, node, client):
     client.ask("POST", "/v2/SetBucketVersioning", {"bucketId": bucket, "enabled": True})
     client.ask("POST", f"{at}/delete", {"keys": list("abcde")})
     page.goto(f"{node.url}/#/buckets/{bucket}/deleted")
-    for index in range(4):
-        page.locator(".versions").get_by_role("checkbox").nth(index).check()
+    for name in "abcd":
+        page.get_by_role("checkbox", name=f"Select {name}", exact=True).check()
     look(page, "deleted-ticked")
     client.ask("POST", f"{at}/versions/delete", client.ask("GET", f"{at}/deleted")["objects"][0])
     client.call("PUT", f"{at}/content", b"newer", key="b")
     page.get_by_role("button", name="Restore the selection").click()
-    expect(page.locator(".toast.bad")).to_contain_text(["b was not restored", "a was not restored"])
-    expect(page.locator(".versions strong")).to_have_text(["a", "e"])
+    expect(page.locator(".toast.bad")).to_contain_text("2 files were no longer among the deleted")
+    expect(page.locator(".versions strong")).to_have_text(["e"])
     sizes = {each["key"]: each["size"] for each in client.ask("GET", at)["objects"]}
     assert sizes == {"b": 5, "c": 3, "d": 3}
-    (entry,) = [each for each in client.ask("GET", "/api/audit") if "restore" in each["action"]]
-    assert entry["details"]["incomplete"]
+    entries = client.ask("GET", "/api/audit")
+    assert sum(each["details"].get("variant") == "restore" for each in entries) == 1
 
 
 def test_counting_a_folder_is_bounded(page, node, client):

@@ -167,7 +167,9 @@ def restore(page: Page, name: str) -> None:
     page.get_by_role("link", name=t("versions.deleted")).click()
     expect(page.get_by_text(name)).to_be_visible()
     press(page, "versions.restore")
-    expect(page.get_by_text(t("versions.restored", n=1))).to_be_visible()
+    expect(
+        page.get_by_text(t("folders.restore_done", n=1, size="").partition("(")[0])
+    ).to_be_visible()
 
 
 @pytest.mark.timeout(1200)

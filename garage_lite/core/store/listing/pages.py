@@ -210,6 +210,15 @@ class ObjectPageBuilder:
         return True
 
 
+def _is_live_data(value: bytes) -> bool:
+    """Decide without decoding the version. A row that can't be read is left to the decoder."""
+    try:
+        tag, kind, _, _, _, _, flags, *_ = msgpack.unpackb(value)
+        return tag in _TAGS and kind != _DELETE_MARKER and not flags & _REMOVED
+    except (ValueError, TypeError):
+        return False
+
+
 class VersionPageBuilder:
     """Builds a page of versions and delete markers, newest first within each key."""
 
@@ -219,14 +228,17 @@ class VersionPageBuilder:
         after: bytes,
         limit: int,
         preceding: Sequence[ObjectVersion] | None = None,
+        only_deleted: bool = False,
     ) -> None:
         """Start after all versions of the key `after`, or after the last version in `preceding`.
 
         `preceding` lists, newest first, the versions of that key that determine which older
         versions are live. It includes the current version unless that is older than the last entry.
+        For `only_deleted`, see `Listing.versions`.
         """
         self._key_range = key_range
         self._left = limit
+        self._only_deleted = only_deleted
         self._last = VersionListMarker(b"", None)
         self._current_of: bytes | None = None
         """Stem of the key being read."""
@@ -254,9 +266,20 @@ class VersionPageBuilder:
             key = keys[index]
             stem = key_range.stem(key)
             if stem != self._current_of:
+                if self._only_deleted and self._left and _is_live_data(values[index]):
+                    index = first_at(keys, self._skip(stem), index + 1)
+                    continue
                 self._begin(stem)
             self._take(ObjectVersion.decode(timestamp_of(key), values[index]))
             index = first_at(keys, self.resume, index + 1)
+
+    def _skip(self, stem: bytes) -> bytes:
+        """List a key that has a current file by its name alone. Return where its rows end."""
+        name = self._key_range.name(stem)
+        self.page.entries.append(VersionEntry(name, "", False, True, 0, b"", 0, 0))
+        self._left -= 1
+        self._last, self.resume = VersionListMarker(name, None), past_stem(stem)
+        return self.resume
 
     def _begin(self, stem: bytes) -> None:
         self._current_of = stem

@@ -110,6 +110,7 @@ class Listing:
         key_marker: bytes = b"",
         version_marker: str | None = None,
         limit: int = LIST_KEYS_MAX,
+        only_deleted: bool = False,
     ) -> VersionPage:
         """Return a page of versions and delete markers, with keys in byte order and newest versions
         first.
@@ -117,12 +118,15 @@ class Listing:
         The page starts after the version `version_marker` of `key_marker`, or after all versions of
         that key if there is no version marker. `version_marker` is a marker from a previous page, a
         version id, or "null". Raises StorageFailed if a row cannot be read.
+
+        With `only_deleted` and no delimiter, a key that has a current file may get one entry that
+        has only its name, which is much faster.
         """
         key_range = KeyRange(Table.OBJECT, bucket, prefix, delimiter, TIMESTAMP_BYTES)
         preceding = await self._versions_to_marker(
             object_prefix(bucket, key_marker), version_marker
         )
-        builder = VersionPageBuilder(key_range, key_marker, limit, preceding)
+        builder = VersionPageBuilder(key_range, key_marker, limit, preceding, only_deleted)
         await self._fill(builder, key_range.end, Delimiter(len(prefix), delimiter, True), limit)
         return builder.page
 

@@ -52,7 +52,7 @@ async def deleted_page(
     """Read one page of the versions in `scope`."""
     if start == FIRST and not scope.shows(scope.prefix):
         return DeletedPage([], 0, _before(scope.first_from(scope.prefix)))
-    page = await page_after(listing, bucket, start.marker, scope.prefix)
+    page = await page_after(listing, bucket, start.marker, scope.prefix, only_deleted=True)
     found: list[DeletedObject] = []
     markers: list[str] = []
     key, deletion, read = start.marker.key, start.deletion, 0

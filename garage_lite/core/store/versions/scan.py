@@ -41,6 +41,8 @@ async def page_after(
     marker: VersionListMarker,
     prefix: bytes = b"",
     limit: int | None = None,
+    *,
+    only_deleted: bool = False,
 ) -> VersionPage:
     await asyncio.sleep(0)  # The reads of a single node may never wait.
     return await listing.versions(
@@ -49,6 +51,7 @@ async def page_after(
         key_marker=marker.key,
         version_marker=marker.version_id,
         limit=limit or PAGE_VERSIONS,
+        only_deleted=only_deleted,
     )
 
 

@@ -97,6 +97,12 @@ def _chosen(ctx: RequestContext, fields: dict[str, Any]) -> tuple[list[bytes], b
     return _keys(ctx, everything.get("except", []), "except"), folder, search
 
 
+def contents_from(ctx: RequestContext, everything: Any) -> Selection:
+    """Parse the field `everything`. Raises AdminError."""
+    keys, folder, search = _chosen(ctx, {"everything": everything})
+    return Selection.of_contents(folder or b"", search, keys)
+
+
 def _bin_selection(ctx: RequestContext, fields: dict[str, Any]) -> BinSelection:
     (keys, folder, search), deletions = _chosen(ctx, fields), fields.get("deletions")
     within = None if fields.get("deletion") is None else Deletion.parse(fields["deletion"])

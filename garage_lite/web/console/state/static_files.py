@@ -55,6 +55,7 @@ DEFERRED_TEXTS: Final = (
     *(f"{section}." for section in _PANEL_SECTIONS.split()),
     "applications.",
     *(f"backup.{start}" for start in _BACKUP_SETTINGS.split()),
+    "bin.",
     "browser.",
     "cluster_key.",
     "ddns.",

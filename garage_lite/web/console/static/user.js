@@ -7,3 +7,6 @@ const may = (right) => ({ member }, key) => !member || member.folders.some((each
 export const mayWrite = may("write");
 export const deletesVersions = may("deleteVersions");
 export const seesVersions = may("versions");
+/** Whether the user may write the file, or somewhere in the folder. */
+export const mayWriteBelow = (bucket, key) =>
+  mayWrite(bucket, key) || (/(^|\/)$/.test(key) && bucket.member.folders.some((each) => each.write && each.folder.startsWith(key)));

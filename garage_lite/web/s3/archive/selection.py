@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
@@ -28,6 +28,8 @@ class Selection(NamedTuple):
     title: str
     """The name of the archive and of its top folder."""
     directory_bytes_max: int = DIRECTORY_BYTES_MAX
+    only: Callable[[bytes], object] | None = None
+    """If set, it chooses among the keys in the named folders."""
 
 
 async def _keys(files: Files, selection: Selection) -> AsyncIterator[bytes]:
@@ -42,7 +44,8 @@ async def _keys(files: Files, selection: Selection) -> AsyncIterator[bytes]:
             continue
         listed = key
         async for below in files.walk(key):
-            yield below
+            if selection.only is None or selection.only(below):
+                yield below
 
 
 async def fits(files: Files, selection: Selection) -> bool:

@@ -4,11 +4,11 @@ import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
-import { mayWrite } from "../../user.js";
+import { mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
 import { DropZone, UploadWatcher, useAdding } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
-import { downloadArchive, fitsOneArchive } from "./browser/content.js";
+import { downloadArchive } from "./browser/content.js";
 import { Dialogs } from "./browser/dialogs.js";
 import { useExistingFolder } from "./browser/folder-names.js";
 import { useFolder } from "./browser/folder.js";
@@ -24,7 +24,7 @@ export function Tab({ bucket, query, reload }) {
   const { order, setOrder, view } = options;
   const search = options.typed.trim();
   const folder = useFolder(bucket.id, at, { search, ...order });
-  const selection = useSelection(folder, { folder: at, search });
+  const selection = useSelection(folder, { folder: at, search }, Boolean(search));
   const { add, checking, question } = useAdding(bucket, at);
   const [dialog, setDialog] = useState({});
   const [packing, setPacking] = useState(false);
@@ -38,12 +38,9 @@ export function Tab({ bucket, query, reload }) {
     reload();
   };
   useJobEnd(bucket.id, renew);
-  const archive = async (top, keys) => {
+  const archive = async (top, chosen) => {
     setPacking(true);
-    await withToast(async () => {
-      if (keys && !fitsOneArchive(top, keys)) throw new Error(t("browser.selection_too_long"));
-      await downloadArchive(bucket.id, top, keys);
-    });
+    await withToast(() => downloadArchive(bucket.id, top, chosen));
     setPacking(false);
   };
   /** Open a dialog for one entry, or else for the selection. */
@@ -68,7 +65,7 @@ export function Tab({ bucket, query, reload }) {
   return html`
     <${DropZone} drop=${add}>
       <${Toolbar} ...${{ bucket, at, options, add, open, packing }} download=${downloadAll} />
-      <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value().keys)} />
+      <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value())} />
       <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
       ${checking && html`<${Spinner} text=${t("files.checking")} />`}
       <${Status} folder=${folder} search=${search} packing=${packing} />
@@ -84,7 +81,9 @@ export function Tab({ bucket, query, reload }) {
 function SelectionActions({ bucket, at, selection, open, packing, download }) {
   // A member's search from above the member's folders finds files that the member may change.
   const { keys, everything } = selection.value();
-  const isWritable = everything ? mayWrite(bucket, at) : keys.every((key) => mayWrite(bucket, key));
+  const isWritable = everything
+    ? mayWriteBelow(bucket, at)
+    : keys.every((key) => mayWrite(bucket, key));
   return html`<${SelectionBar} selection=${selection}>
     <button class="button small" disabled=${packing} onClick=${download}><${Icon} name="down" />
       ${t("download")}</button>

@@ -1,7 +1,7 @@
 // The addresses of a file's content, its kind, and downloads of archives.
 import { request } from "../../../api.js";
 import { mediaKind, needsThumbnail } from "../../../photos/kinds.js";
-import { bytes, dateTime, sanitizeName } from "../../../texts.js";
+import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 
 const KINDS = {
   audio: /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i,
@@ -39,20 +39,22 @@ export function photoOf(bucket, entry) {
 const FORM_BYTES = 250_000;
 const FRAME = "archive-download";
 
-export const fitsOneArchive = (folder, keys) =>
-  `${new URLSearchParams({ names: JSON.stringify(relative(folder, keys)) })}`.length <= FORM_BYTES;
-
-const relative = (folder, keys) => keys.map((key) => key.slice(folder.length));
-
 const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
-/** Download `keys` in `folder`, or all of the folder, as a zip archive. Throws if the node refuses. */
-export async function downloadArchive(bucket, folder, keys) {
+/**
+ * Download the value of a selection in `folder`, or else all of the folder, as a zip archive.
+ * Throws if the node refuses.
+ */
+export async function downloadArchive(bucket, folder, { keys, everything } = {}) {
   const path = `/api/objects/${bucket}/zip`;
   const address = `${path}?${new URLSearchParams({ key: folder })}`;
-  const names = keys && relative(folder, keys);
-  await request(`${path}/check`, { query: { key: folder }, body: { names } });
-  if (!names) {
+  const name = everything ? "everything" : "names";
+  const chosen = everything ?? keys?.map((key) => key.slice(folder.length));
+  const value = JSON.stringify(chosen);
+  if (`${new URLSearchParams({ value })}`.length > FORM_BYTES)
+    throw new Error(t("browser.selection_too_long"));
+  await request(`${path}/check`, { query: { key: folder }, body: { [name]: chosen } });
+  if (!chosen) {
     element("a", { href: address, download: "" }).click();
     return;
   }
@@ -60,7 +62,7 @@ export async function downloadArchive(bucket, folder, keys) {
   if (!document.getElementsByName(FRAME).length)
     document.body.append(element("iframe", { name: FRAME, hidden: true }));
   const form = element("form", { method: "post", action: address, target: FRAME, hidden: true });
-  form.append(element("input", { name: "names", value: JSON.stringify(names) }));
+  form.append(element("input", { name, value }));
   document.body.append(form);
   form.submit();
   form.remove();

@@ -18,15 +18,26 @@ function rangeOf(entries, ...ends) {
 /**
  * Keep the selection of a list: {entries, total, reading, stopped}, as `useFolder` returns it.
  * `scope` says what is listed, such as {folder, search}. A new scope starts with nothing selected.
+ * `isNested` says that an entry can be inside another.
  */
-export function useSelection({ entries = [], total = 0, reading, stopped }, scope) {
+export function useSelection(
+  { entries = [], total = 0, reading, stopped },
+  scope,
+  isNested = false,
+) {
   const id = JSON.stringify(scope);
   const [stored, store] = useState({ ...NOTHING, id });
   const state = stored.id === id ? stored : { ...NOTHING, id };
   if (state !== stored) store(state);
   const { isAll, keys, recent } = state;
-  const has = (key) => keys.has(key) !== isAll;
-  const count = isAll ? Math.max(total - keys.size, 0) : keys.size;
+  // A search can list a folder and files in it. Leaving the folder out leaves those out too.
+  const folders = isAll ? [...keys].filter((key) => key.endsWith("/")) : [];
+  const isInLeftOut = (key) =>
+    isNested && folders.some((each) => key !== each && key.startsWith(each));
+  const has = (key) => keys.has(key) !== isAll && !isInLeftOut(key);
+  const leftOut =
+    keys.size + entries.filter(({ key }) => !keys.has(key) && isInLeftOut(key)).length;
+  const count = isAll ? Math.max(total - leftOut, 0) : keys.size;
   const set = (changed, isOn, clicked = []) => {
     const now = new Set(keys);
     for (const key of changed) {
@@ -46,6 +57,7 @@ export function useSelection({ entries = [], total = 0, reading, stopped }, scop
     count,
     total,
     has,
+    isInLeftOut,
     clear,
     hasLoaded: loaded.length > 0 && loaded.every(has),
     selectLoaded: () => set(loaded, true),
@@ -93,7 +105,7 @@ export function EntryBox({ selection, entry, name, disabled }) {
     }
   };
   return html`<input type="checkbox" class="box" data-entry-box aria-label=${t("files.choose", { name })}
-    disabled=${disabled} checked=${selection.has(entry.key)}
+    disabled=${disabled || selection.isInLeftOut(entry.key)} checked=${selection.has(entry.key)}
     onClick=${(event) => selection.toggle(entry.key, event.shiftKey)}
     onKeyDown=${pressed} onKeyUp=${(event) => event.shiftKey && event.key === " " && event.preventDefault()} />`;
 }

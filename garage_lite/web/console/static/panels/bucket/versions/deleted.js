@@ -1,161 +1,165 @@
-// The deleted files of a versioned bucket, which can be restored.
-import { request } from "../../../api.js";
-import { AsyncButton } from "../../../parts/async-button.js";
+// The bin of a versioned bucket: its deleted files and folders, which a job on the node restores.
+import { useJobEnd } from "../../../folder-jobs.js";
 import { Icon } from "../../../parts/icon.js";
-import { ErrorNotice, Spinner } from "../../../parts/status.js";
-import { toast, withToast } from "../../../parts/toasts.js";
+import { ErrorNotice, Notice, Spinner, Tag } from "../../../parts/status.js";
 import { go, to } from "../../../router.js";
-import { bytes, dateTime, loadServerTexts, sanitizeName, serverText, t } from "../../../texts.js";
-import { html, useEffect, useRef, useState } from "../../../view.js";
+import { bytes, dateTime, t } from "../../../texts.js";
+import { mayWriteBelow } from "../../../user.js";
+import { html, useEffect, useState } from "../../../view.js";
+import { isFolder } from "../browser/folder.js";
+import { iconOf, labelOf } from "../browser/list.js";
+import { AllBox, EntryBox, SelectionBar, useSelection } from "../browser/selection.js";
+import { More } from "../browser/status.js";
+import { Path } from "../browser/toolbar.js";
 import { HistoryDialog } from "./history.js";
-
-const WANTED = 100;
-const RESTORE_KEYS = 100;
-/** A search pauses after this many requests, each of which reads up to 5,000 versions. */
-const REQUESTS_MAX = 40;
-/** Longer lists are replaced by their continuation, so that the page stays responsive. */
-const SHOWN_MAX = 1000;
-const NATURAL = new Intl.Collator(undefined, { numeric: true });
-
-/** Search for deleted files. Returns {objects, next, busy, error, more, reload, drop}. */
-function useDeleted(bucket, prefix, search) {
-  const [state, setState] = useState({ objects: [], busy: true });
-  const latestRequest = useRef(0);
-  const load = async (before, after) => {
-    const requestId = ++latestRequest.current;
-    setState({ objects: before, next: after, busy: true });
-    let found = 0;
-    try {
-      for (let count = 0; count < REQUESTS_MAX && found < WANTED; count += 1) {
-        const page = await request(`/api/objects/${bucket}/deleted`, {
-          query: { prefix, search, after },
-        });
-        if (requestId !== latestRequest.current) return;
-        setState((now) => ({
-          ...now,
-          objects: [...now.objects, ...page.objects],
-          next: page.next,
-        }));
-        found += page.objects.length;
-        if (!(after = page.next)) break;
-      }
-      setState((now) => ({ ...now, busy: false }));
-    } catch (error) {
-      if (requestId === latestRequest.current) setState((now) => ({ ...now, busy: false, error }));
-    }
-  };
-  useEffect(() => {
-    load([]);
-    return () => {
-      latestRequest.current += 1;
-    };
-  }, [bucket, prefix, search]);
-  return {
-    ...state,
-    reload: () => load([]),
-    more: () => load(state.objects.length < SHOWN_MAX ? state.objects : [], state.next),
-    drop: (keys) =>
-      setState((now) => ({
-        ...now,
-        objects: now.objects.filter((each) => !keys.includes(each.key)),
-      })),
-  };
-}
+import { RestoreDialog } from "./restoring.js";
+import { rowOf, useBin } from "./rows.js";
 
 export function Tab({ bucket, query, reload }) {
-  const at = query.get("at") ?? "";
-  const words = query.get("search") ?? "";
-  const list = useDeleted(bucket.id, at, words);
-  const [history, setHistory] = useState(null);
-  const [ticked, setTicked] = useState([]);
-  const isOpen = useRef(true);
-  useEffect(
-    () => () => {
-      isOpen.current = false;
-    },
-    [],
-  );
-  const restore = (objects) =>
-    withToast(async () => {
-      let count = 0;
-      try {
-        for (let from = 0; from < objects.length && isOpen.current; from += RESTORE_KEYS) {
-          const batch = objects.slice(from, from + RESTORE_KEYS);
-          const body = {
-            keys: batch.map(({ key }) => key),
-            versions: batch.map(({ version }) => version),
-          };
-          const { restored, kept, failed } = await request(
-            `/api/objects/${bucket.id}/deleted/restore`,
-            { body },
-          );
-          count += restored.length;
-          list.drop([...restored, ...kept]);
-          for (const key of kept) toast(t("versions.exists", { name: sanitizeName(key) }), "bad");
-          if (failed.length) await loadServerTexts();
-          for (const { key, message } of failed)
-            toast(
-              t("versions.not_restored", { name: sanitizeName(key), why: serverText(message) }),
-              "bad",
-            );
-        }
-      } finally {
-        if (count) toast(t("versions.restored", { n: count }));
-        reload();
-      }
-    });
-  const search = (event) => {
-    event.preventDefault();
-    go("buckets", bucket.id, "deleted", { search: new FormData(event.target).get("search") });
+  const scope = {
+    folder: (query.get("at") ?? "").replace(/[^/]*$/, ""),
+    search: query.get("search") ?? undefined,
+    deletion: query.get("deletion") ?? undefined,
   };
-  const objects = [...list.objects].sort((a, b) => NATURAL.compare(a.key, b.key));
-  const chosen = objects.filter((object) => ticked.includes(object));
-  const toggle = (object) =>
-    setTicked(
-      chosen.includes(object) ? chosen.filter((each) => each !== object) : [...chosen, object],
-    );
+  const { folder, search, deletion } = scope;
+  const list = useBin(bucket.id, scope);
+  const [history, setHistory] = useState(null);
+  const renew = () => {
+    list.reload();
+    reload();
+  };
+  const { restore, restored, dialog } = useRestoring(bucket, list, renew, () => selection.clear());
+  const rows = list.entries?.filter(({ key }) => !restored.includes(key)) ?? [];
+  const mayRestore = ({ key }) => mayWriteBelow(bucket, rowOf(key).path);
+  const selectable = rows.filter((row) => !row.isCounting && mayRestore(row));
+  const total = (list.total ?? 0) - (list.entries?.length ?? 0) + selectable.length;
+  const selection = useSelection({ ...list, entries: selectable, total }, scope);
+  const restoreAll =
+    rows.some(mayRestore) &&
+    html`<button class="button small" onClick=${() => restore({ keys: [`${deletion} ${folder}`] })}>
+      ${t("bin.restore_folder")}</button>`;
+  const shared = { bucket, folder, selection, restore, showHistory: setHistory };
+  const row = (each) =>
+    html`<${Row} key=${each.key} row=${each} mayRestore=${mayRestore(each)} ...${shared} />`;
   return html`
-    <div class="spread"><div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")} ${t("versions.moved_hint")}</p></div>
-      <a class="button" href=${to("buckets", bucket.id, "files", { at: at.replace(/[^/]*$/, "") })}><${Icon} name="back" />${t("versions.back")}</a></div>
-    <form class="files-head" onSubmit=${search}>
-      <label class="search"><span class="hidden-text">${t("versions.words")}</span><${Icon} name="search" />
-        <input key=${at + words} type="search" name="search" placeholder=${t("versions.words")} defaultValue=${words || at} autocapitalize="none" /></label>
-      <button class="button">${t("versions.search")}</button>
-      ${objects.length > 1 && !chosen.length && html`<${AsyncButton} class="button" run=${() => restore(objects)}>${t("versions.restore_listed", { n: objects.length })}<//>`}
-    </form>
+    <${Head} bucket=${bucket} scope=${scope} />
     ${
-      chosen.length > 0 &&
-      html`<div class="chosen"><span role="status">${t("files.chosen", { n: chosen.length })}</span><div class="row">
-      <${AsyncButton} class="button small primary" run=${() => restore(chosen)}>${t("versions.restore_chosen")}<//>
-      <button class="button small quiet" onClick=${() => setTicked([])}>${t("files.choose_none")}</button></div></div>`
+      deletion &&
+      html`<${Notice} action=${!search && restoreAll}>${t("bin.one_deletion")}${" "}
+      <a href=${to("buckets", bucket.id, "deleted", { at: folder, search })}>${t("bin.all_deletions")}</a><//>`
     }
+    <${SelectionBar} selection=${selection}>
+      <button class="button small primary" onClick=${() => restore(selection.value())}>
+        ${t("versions.restore_chosen")}</button><//>
     <${ErrorNotice} error=${list.error} reload=${list.reload} />
+    ${!list.error && list.reading !== false && html`<${Progress} read=${list.read} />`}
     ${
-      objects.length > 0 &&
-      html`<ul class="card names versions" aria-label=${t("versions.deleted")}>${objects.map(
-        (object) => html`
-      <li key=${object.key}><label class="check"><input type="checkbox" checked=${chosen.includes(object)} onChange=${() => toggle(object)} />
-        <span><strong>${sanitizeName(object.key)}</strong><br />
-          <span class="soft small-text">${t("versions.deleted_on", { when: dateTime(object.deleted), size: bytes(object.size) })}</span></span></label>
-        <div class="row"><button class="button small quiet" onClick=${() => setHistory(object.key)}>${t("versions.history")}</button>
-          <${AsyncButton} class="button small" run=${() => restore([object])}>${t("versions.restore")}<//></div></li>`,
-      )}</ul>`
+      rows.length > 0 &&
+      html`<div class="card bin">
+      ${
+        selectable.length > 1 &&
+        html`<label class="row soft"><${AllBox} selection=${selection} />
+        ${t("files.choose_all")}</label>`
+      }
+      <ul class="names versions" aria-label=${t("versions.deleted")}>${rows.map(row)}</ul></div>`
     }
     ${
-      list.busy
-        ? html`<${Spinner} />`
-        : list.next
-          ? html`<div class="actions middle"><button class="button" onClick=${list.more}>${t("versions.search_on")}</button></div>`
-          : !objects.length &&
-            !list.error &&
-            html`<div class="card empty"><h2>${t(at || words ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`
+      list.total === 0 &&
+      list.reading === false &&
+      html`<div class="card empty">
+      <h2>${t(folder || search ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`
     }
+    <${More} folder=${list} />
+    ${dialog}
     ${
       history !== null &&
-      html`<${HistoryDialog} bucket=${bucket} name=${history} close=${() => setHistory(null)}
-      changed=${() => {
-        list.reload();
-        reload();
-      }} />`
+      html`<${HistoryDialog} bucket=${bucket} name=${history} changed=${renew}
+      close=${() => setHistory(null)} />`
     }`;
+}
+
+/** `restored` has the keys of the rows that are back, until the list has been read again. */
+function useRestoring(bucket, list, renew, unselect) {
+  const [chosen, restore] = useState(null);
+  const [restored, setRestored] = useState([]);
+  useEffect(() => {
+    if (!list.reading) setRestored([]);
+  }, [list.reading]);
+  useJobEnd(bucket.id, renew);
+  const ended = (back) => {
+    unselect();
+    renew();
+    setRestored((before) => [...before, ...back.map(({ key }) => key)]);
+  };
+  const dialog =
+    chosen &&
+    html`<${RestoreDialog} ...${{ ...chosen, bucket, ended }} rows=${list.entries} close=${() => restore(null)} />`;
+  return { restore, restored, dialog };
+}
+
+function Head({ bucket, scope: { folder, search, deletion } }) {
+  const submit = (event) => {
+    event.preventDefault();
+    const typed = new FormData(event.target).get("search").trim();
+    go("buckets", bucket.id, "deleted", { at: folder, search: typed, deletion });
+  };
+  return html`
+    <div class="spread">
+      <div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
+      <a class="button" href=${to("buckets", bucket.id, "files", { at: folder })}>
+        <${Icon} name="back" />${t("versions.back")}</a></div>
+    <form class="files-head" onSubmit=${submit}>
+      ${folder && html`<${Path} bucket=${bucket} at=${folder} tab="deleted" />`}
+      <label class="search"><span class="hidden-text">${t("versions.words")}</span><${Icon} name="search" />
+        <input key=${`${folder} ${search}`} type="search" name="search" maxlength="200" autocapitalize="none"
+          placeholder=${t("versions.words")} defaultValue=${search ?? ""} /></label>
+      <button class="button">${t("versions.search")}</button></form>`;
+}
+
+const Progress = ({ read }) =>
+  html`<${Spinner} text=${read ? t("bin.searching", { n: read }) : undefined} />`;
+
+function detailsOf({ key, cause, first, last, files, size, isCounting }) {
+  const [from, until] = [dateTime(first), dateTime(last)];
+  const event = cause === "move" ? "moved" : "deleted";
+  const when =
+    from === until
+      ? t(`bin.${event}`, { when: until })
+      : t(`bin.${event}_between`, { from, until });
+  const count =
+    isFolder(key) && t(isCounting ? "bin.counting" : "browser.file_count", { n: files });
+  return [count, !isCounting && bytes(size), when].filter(Boolean).join(" · ");
+}
+
+function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory }) {
+  const { path, deletion } = rowOf(row.key);
+  const name = labelOf(path, folder);
+  const label = html`<${Icon} name=${iconOf(path)} /><strong>${name}</strong>`;
+  const inside = to("buckets", bucket.id, "deleted", {
+    at: path,
+    deletion: !row.isCounting && deletion,
+  });
+  return html`<li>
+    <div class="bin-entry">
+      ${mayRestore && html`<${EntryBox} selection=${selection} entry=${row} name=${name} disabled=${row.isCounting} />`}
+      <div>${
+        isFolder(path)
+          ? html`<a class="row-link file" href=${inside}>${label}</a>`
+          : html`<p class="file">
+        ${label}</p>`
+      }
+        <p class="soft small-text">${row.cause === "move" && html`<${Tag}>${t("bin.moved_tag")}<//> `}
+          ${detailsOf(row)}</p></div></div>
+    <div class="row">
+      ${
+        !isFolder(path) &&
+        html`<button class="button small quiet" aria-description=${name}
+        onClick=${() => showHistory(path)}>${t("versions.history")}</button>`
+      }
+      ${
+        mayRestore &&
+        !row.isCounting &&
+        html`<button class="button small" aria-description=${name}
+        onClick=${() => restore({ keys: [row.key] })}>${t("versions.restore")}</button>`
+      }</div></li>`;
 }

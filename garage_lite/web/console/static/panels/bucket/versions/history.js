@@ -23,8 +23,8 @@ export function HistoryDialog({ bucket, name, close, changed }) {
   const act = async (action, { key, version, modified }, done) => {
     setOutcome({});
     try {
-      await request(`${path}/versions/${action}`, { body: { key, version, modified } });
-      setOutcome({ done });
+      const response = await request(`${path}/${action}`, { body: { key, version, modified } });
+      setOutcome(response.restored === false ? { error: new Error(t("bin.no_longer", { n: 1 })) } : { done });
       changed();
     } catch (error) {
       setOutcome({ error });
@@ -32,6 +32,11 @@ export function HistoryDialog({ bucket, name, close, changed }) {
     setDoomed(null);
     await result.reload();
   };
+  // The last version of a deleted file comes back without a copy, so it needs no quota.
+  const restore = (one) =>
+    !after && one === result.data.versions.find(({ marker }) => !marker)
+      ? act("deleted/restore", one, t("bin.file_restored"))
+      : act("versions/restore", one, t("versions.copied"));
   const actions = (one) => html`<div class="row">
     ${
       !one.marker &&
@@ -44,13 +49,13 @@ export function HistoryDialog({ bucket, name, close, changed }) {
       mayWrite(bucket, name) &&
       bucket.versioning === "Enabled" &&
       html`<${AsyncButton} class="button small"
-      run=${() => act("restore", one, t("versions.copied"))}>${t("versions.restore")}<//>`
+      run=${() => restore(one)}>${t("versions.restore")}<//>`
     }
-    <button class="button small quiet danger" disabled=${!deletesVersions(bucket, name)} onClick=${() => setDoomed(one.version)}>${t("delete")}</button></div>`;
+    ${deletesVersions(bucket, name) && html`<button class="button small quiet danger" onClick=${() => setDoomed(one.version)}>${t("delete")}</button>`}</div>`;
   const confirmation = (one) => html`<div class="stack tight">
     <p role="alert">${t(one.marker ? "versions.sure_marker" : "versions.sure")} ${one.latest && t("versions.sure_latest")}</p>
     <div class="row"><button class="button small" onClick=${() => setDoomed(null)}>${t("cancel")}</button>
-      <${AsyncButton} class="button small primary danger" run=${() => act("delete", one, t("versions.removed"))}>${t("versions.remove")}<//></div></div>`;
+      <${AsyncButton} class="button small primary danger" run=${() => act("versions/delete", one, t("versions.removed"))}>${t("versions.remove")}<//></div></div>`;
   return html`
     <${Dialog} title=${t("versions.history")} close=${close} wide>
       <p class="mono">${sanitizeName(name)}</p>

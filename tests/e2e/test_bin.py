@@ -1,0 +1,184 @@
+"""Tests the bin, selections in large folders and members' searches in a browser."""
+
+import zipfile
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser import WIDE, check_accessible, check_fits, picture
+from tests.e2e.client import Client
+from tests.web.console.visitor import PASSWORD, new_member
+
+PHONE = ({"width": 390, "height": 844}, {"width": 844, "height": 390})
+
+
+@pytest.fixture(scope="module")
+def client(node):
+    return Client(node)
+
+
+def filled(node, client, name, keys):
+    """Create a versioned bucket. Return the path of its API and the address of its page."""
+    at = client.bucket(name)
+    bucket = at.rpartition("/")[2]
+    client.ask("POST", "/v2/SetBucketVersioning", {"bucketId": bucket, "enabled": True})
+
+    def put(key):
+        return client.call("PUT", f"{at}/content", b"old", key=key).status
+
+    with ThreadPoolExecutor(8) as pool:
+        assert set(pool.map(put, keys)) <= {200}
+    return at, f"{node.url}/#/buckets/{bucket}"
+
+
+def look(page, name):
+    check_accessible(page)
+    for size in (*PHONE, WIDE):
+        page.set_viewport_size(size)
+        check_fits(page)
+        picture(page, f"{name}-{size['width']}", full_page=False)
+
+
+def press(within, name):
+    within.get_by_role("button", name=name, exact=True).click()
+
+
+def box(page, name):
+    return page.get_by_role("checkbox", name=f"Select {name}", exact=True)
+
+
+def delete_selection(page):
+    press(page.locator(".chosen"), "Delete")
+    press(page.get_by_role("dialog"), "Delete")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def current(client, at):
+    return [each["key"] for each in client.ask("GET", f"{at}/sorted", search="jpg")["entries"]]
+
+
+def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
+    keys = [f"Trip/{n}.jpg" for n in range(1, 261)]
+    at, url = filled(node, client, "large", keys)
+    page.goto(f"{url}/files?at=Trip/")
+    status, names = page.locator(".chosen [role=status]"), page.locator(".versions strong")
+    box(page, "2.jpg").click()
+    box(page, "5.jpg").click(modifiers=["Shift"])
+    expect(status).to_have_text("4 selected")
+    for key, count in (("Shift+ArrowDown", 5), ("Shift+ArrowUp", 4), ("Shift+ArrowUp", 3)):
+        page.keyboard.press(key)
+        expect(status).to_have_text(f"{count} selected")
+    box(page, "7.jpg").press("Shift+Space")
+    expect(status).to_have_text("6 selected")
+    box(page, "10.jpg").click()
+    look(page, "selection")
+    press(page, "Select the range")
+    expect(status).to_have_text("9 selected")
+    press(page, "Clear selection")
+    box(page, "1.jpg").click()
+    delete_selection(page)
+
+    expect(box(page, "1.jpg")).to_have_count(0)
+    box(page, "all").check()
+    expect(status).to_have_text("200 selected")
+    press(page, "Select all 259")
+    box(page, "2.jpg").click()
+    expect(status).to_have_text("258 selected")
+    with page.expect_download() as download:
+        press(page, "Download")
+    with zipfile.ZipFile(download.value.path()) as archive:
+        assert archive.namelist() == sorted(keys[2:])
+    delete_selection(page)
+    assert current(client, at) == ["Trip/2.jpg"]
+
+    page.goto(f"{url}/deleted")
+    expect(names).to_have_text(["Trip", "Trip/1.jpg"])
+    rows = page.locator(".versions > li")
+    expect(rows.first).to_contain_text("258 files · 774")
+    look(page, "bin")
+    rows.first.get_by_role("link").click()
+    expect(page.get_by_text("200 of 258 shown")).to_be_visible()
+    box(page, "3.jpg").click()
+    look(page, "bin-inside")
+    press(page, "Select all 258")
+    box(page, "4.jpg").click()
+    box(page, "5.jpg").click()
+    press(page, "Restore the selection")
+    expect(names).to_have_text(["4.jpg", "5.jpg"])
+    page.go_back()
+    expect(names).to_have_text(["Trip", "Trip/1.jpg"])
+    press(rows.first, "Restore")
+    expect(names).to_have_text(["Trip/1.jpg"])
+    assert current(client, at) == keys[1:]
+
+    page.goto(f"{url}/files?at=Trip/")
+    page.get_by_label("Sort order").select_option("name_descending")
+    page.reload()
+    expect(page.locator(".name-cell").first).to_have_text("260.jpg")
+
+
+def test_a_folder_that_spans_requests_is_one_row_once_it_is_counted(page, node, client):
+    def stretch(first, path, **more):
+        row = {"key": f"other-{first}-{first} {path}", "name": "a/", "cause": "other", "size": 1}
+        row |= {
+            "first": first,
+            "last": first,
+            "files": 700,
+            "pauseMax": 10,
+            "rank": f"{99 - first}",
+        }
+        return {"entries": [], "limit": 500, "found": 0, "parts": [row], "read": 700, **more}
+
+    _, url = filled(node, client, "spanning", [])
+    held = []
+    answers = [stretch(n, f"a/b/{n}/", unfinished="a/", next=n) for n in (1, 21, 50)]
+    page.route("**/bin?*", lambda r: r.fulfill(json=answers.pop(0)) if answers else held.append(r))
+    with page.expect_request("**/bin?*from=50"):
+        page.goto(f"{url}/deleted")
+    expect(page.get_by_text("Searching… 2,100 files checked")).to_be_visible()
+    expect(page.get_by_text("Counting its files: 700 so far")).to_have_count(3)
+    expect(page.get_by_role("button", name="Restore", exact=True)).to_have_count(0)
+    held[0].fulfill(json=stretch(11, "a/b/c/", unfinished=None, next=None))
+    expect(page.locator(".versions strong")).to_have_text(["a/b/50", "a/b"])
+    expect(page.locator(".versions > li").last).to_contain_text("2,100 files")
+    expect(page.get_by_role("button", name="Restore", exact=True)).to_have_count(2)
+
+
+def test_a_member_searches_everything_and_restores_without_quota(page, node, client):
+    keys = ["Ann/E\u0301te\u0301.jpg", "Ann/b.jpg", "Bob/été.jpg", "Family/2024/été 2.jpg"]
+    at, url = filled(node, client, "family", keys)
+    other, _ = filled(node, client, "club", ["Été/a.jpg"])
+    new_member(node, "ann")
+    for path, folder, access in (
+        (at, "Ann", "write"),
+        (at, "Family/2024", "read"),
+        (other, "", "read"),
+    ):
+        grant = {"bucketId": path.rpartition("/")[2], "folder": folder, "access": access}
+        node.asked("AllowBucketAccount", {"name": "ann", "permanentDelete": False, **grant})
+    page.context.clear_cookies()
+    page.goto(f"{node.url}/login")
+    page.locator("[name=name]").fill("ann")
+    page.locator("[name=password]").fill(PASSWORD)
+    page.keyboard.press("Enter")
+    page.get_by_label("Search all buckets").fill("ete")
+    expect(page.locator(".found a")).to_have_text(["Été", keys[0], keys[3]])
+    look(page, "search-all")
+    page.get_by_role("link", name=keys[3]).click()
+    expect(page.locator(".name-cell")).to_have_text(["été 2.jpg"])
+    page.go_back()
+    expect(page.locator(".found a")).to_have_count(3)
+
+    client.ask("POST", f"{at}/delete", {"keys": [keys[0], *keys[2:]]})
+    quotas = {"quotas": {"maxSize": 1, "maxObjects": 1}}
+    client.ask("POST", "/v2/UpdateBucket", quotas, id=at.rpartition("/")[2])
+    page.goto(f"{url}/files")
+    page.get_by_role("link", name="Deleted files").click()
+    expect(page.locator(".versions > li")).to_have_count(2)
+    press(page.locator(".versions > li", has_text="Ann/"), "Version history")
+    expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(["Restore", "Close"])
+    press(page.get_by_role("dialog"), "Close")
+    press(page, "Restore")
+    expect(page.locator(".versions strong")).to_have_text([keys[3]])
+    assert keys[0] in current(client, at)
