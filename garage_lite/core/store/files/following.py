@@ -246,7 +246,7 @@ class Following:
                 else:
                     keep = outcome is Fate.BOTH
                     now = now.with_moved_grant(self._source, each.old, each.new, keep=keep)
-            return now
+            return _without_ended_moves(now, stamp)
 
         changing = [each for each, outcome in outcomes.items() if outcome is not Fate.STAYS]
         for account in self._catalog.accounts():
@@ -276,9 +276,25 @@ class Following:
             return  # Its grants ended with it.
 
 
+def _without_ended_moves(account: Account, stamp: int) -> Account:
+    """Drop the moves of grants that are gone, which a node that failed may have left. They must
+    not apply to a later grant with the old name."""
+    given = {
+        f"{each.bucket.hex()}/{each.folder}"
+        for each in account.grants()
+        if account.level(each.bucket, each.folder)
+    }
+    moves = {
+        name: [pair for pair in pairs if pair[0] in given] or None
+        for name, pairs in account.settings.items()
+        if name.startswith(MOVING)
+    }
+    return account.with_settings(stamp, **moves)
+
+
 def _outcome(each: Follower, fate: Fate, left: bool, arrived: bool, *, is_complete: bool) -> Fate:
     """`left` and `arrived` say whether files are under its old and its new name."""
-    if not left and (arrived or is_complete):
+    if not left and (arrived or (is_complete and each.old.endswith("/"))):
         return fate
     if fate is Fate.FOLLOWS and arrived and isinstance(each.holder, Account):
         return Fate.BOTH

@@ -19,6 +19,7 @@ from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import (
     AccessDenied,
     ContentGone,
+    DiskUnavailable,
     GarageLiteError,
     NoSuchBucket,
     ObjectLocked,
@@ -31,6 +32,7 @@ from garage_lite.core.store.files.effects import Party, party_of
 from garage_lite.core.store.files.following import Fate, Following, Plan
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
+from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.folders.record import (
     Cost,
@@ -75,6 +77,7 @@ class Run:
         self._services, self.record, self._request = services, record, record.request
         self._catalog, self._turn = services.store.catalog, turn
         self._wake = asyncio.Event()
+        self._keeps_all = False
         self.waiting: GarageLiteError | None = None
         """The error after which a step is going to be repeated."""
 
@@ -101,6 +104,7 @@ class Run:
     async def authorize(self) -> None:
         """Raise AccessDenied if the names alone refuse the request."""
         for item in self._request.chosen.items:
+            await asyncio.sleep(0)
             await self.task.authorize(item)
 
     def shared_with(self) -> list[Party]:
@@ -147,12 +151,11 @@ class Run:
             log.debug("%s stops early", self.job.name)
         except GarageLiteError as error:
             self._stop_for(error)
-        finally:
-            self.waiting = None
-        if record.fates:
-            # Saved first, so that no restart moves the files of a later folder with the old name.
-            await self._enter(Phase.SETTLING)
+        except Exception:
+            record.stop = Stop.ERROR
             await self._settle()
+            raise
+        await self._settle()
 
     def _stop_for(self, error: GarageLiteError) -> None:
         record, stop = self.record, Stop.ERROR
@@ -223,6 +226,11 @@ class Run:
 
     async def _handle_files(self) -> None:
         record, request = self.record, self._request
+        if request.kind is Kind.MOVE:
+            await self._step(self._require_saved)
+            if record.was_interrupted and not await self._has_confirmed_files():
+                # Another node may have finished the move, and these are then a later folder's.
+                self._keeps_all, record.fates[""] = True, Fate.STAYS
         if Fate.FOLLOWS in record.fates.values():
             await self._step(partial(self._following().begin, record.fates))
         is_rename = request.kind is Kind.MOVE and request.source == request.target
@@ -236,10 +244,34 @@ class Run:
                 return
             record.passes, record.position = record.passes + 1, Position()
 
+    async def _require_saved(self) -> None:
+        """A move that began again would take its own files for those of another folder."""
+        assert self.job.save is not None
+        try:
+            await self.job.save()
+        except OSError as error:
+            raise DiskUnavailable(
+                coded("folder_job.unsaved", "The job's state can't be saved: {why}", why=str(error))
+            ) from error
+
+    async def _has_confirmed_files(self) -> bool:
+        """Return whether anything is left that existed when the job was confirmed."""
+        at = Position()
+        while at.item < len(self._request.chosen.items):
+            entries, at = await self._step(partial(self.task.page, at))
+            if any(0 < each.mtime_ms <= self.record.created_ms for each in entries):
+                return True
+        return False
+
     async def _handle_page(self) -> None:
         """Count what disappears from the listing at once, and the rest with the new position."""
         record, outcomes = self.record, dict[bytes, tuple[Entry, Outcome]]()
         entries, following = await self._step(self._page)
+        for each in entries if self._keeps_all else ():
+            outcomes[each.key] = (
+                each,
+                _SILENT if each.size is None else NotTransferred(Reason.NEWER),
+            )
         try:
             for start in range(0, len(entries), self.task.width):
                 group = entries[start : start + self.task.width]
@@ -310,7 +342,11 @@ class Run:
         tally.add_problem(problem, is_chosen=is_named)
 
     async def _settle(self) -> None:
-        record = self.record
+        record, self.waiting = self.record, None
+        if not record.fates:
+            return
+        # Saved first, so that no restart moves the files of a later folder with the old name.
+        await self._enter(Phase.SETTLING)
         settle = partial(self._following().settle, record.fates, is_complete=record.stop is None)
         outcomes = await self._step(settle)
         others = ((each, fate) for each, fate in outcomes.items() if fate is not Fate.FOLLOWS)

@@ -36,6 +36,7 @@ class Entry(NamedTuple):
     key: bytes
     size: int | None
     """None if the key has no current file."""
+    mtime_ms: int = 0
     deleted: DeletedObject | None = None
 
 
@@ -97,13 +98,16 @@ class Task(ABC):
 
     async def _named(self, keys: Sequence[bytes]) -> list[Entry]:
         found = await self.files.store.objects.heads(self._request.source, keys)
-        return [Entry(key, one and one.size) for key, one in zip(keys, found, strict=True)]
+        return [
+            Entry(key, one.size, one.mtime_ms) if one else Entry(key, None)
+            for key, one in zip(keys, found, strict=True)
+        ]
 
     async def _below(self, folder: bytes, after: bytes) -> _Page:
         page = await self.files.store.listing.objects(
             self._request.source, prefix=folder, after=after, limit=PAGE_KEYS
         )
-        entries = [Entry(each.key, each.size) for each in page.entries]
+        entries = [Entry(each.key, each.size, each.mtime_ms) for each in page.entries]
         return entries, None if page.next is None else entries[-1].key
 
     @abstractmethod
@@ -160,7 +164,7 @@ class Transfer(Task):
             self._request.source, prefix=folder, key_marker=after, limit=PAGE_KEYS
         )
         newest = (each for each in page.entries if each.is_latest)
-        entries = [Entry(each.key, None if each.is_marker else each.size) for each in newest]
+        entries = [Entry(e.key, None if e.is_marker else e.size, e.mtime_ms) for e in newest]
         return entries, None if page.next is None else page.next.key
 
     def _new_key(self, entry: Entry) -> bytes:
@@ -253,7 +257,7 @@ class Restoring(Task):
         start = DeletedPosition(VersionListMarker(at.after, None))
         while True:
             found, _, following = await self.files.selected_deleted(selection, prefix, start)
-            entries = [Entry(each.version.key, each.version.size, each) for each in found]
+            entries = [Entry(each.version.key, each.version.size, deleted=each) for each in found]
             if following is None:
                 return entries, Position(at.item + 1)
             if following.deletion is None:

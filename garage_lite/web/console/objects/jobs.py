@@ -173,7 +173,10 @@ def _refusal(ctx: RequestContext, asked: Request) -> str | None:
 
 
 async def started(ctx: RequestContext, asked: Request, patience: float = 0) -> Record:
-    """Start a job, or return the user's active one that does the same."""
+    """Start a job, or return the user's active one that does the same.
+
+    A request with `patience` waits for its job, so its own audit entry has the outcome.
+    """
     jobs = await folder_jobs(ctx)
     if (record := jobs.repeated(asked)) is not None:
         return record
