@@ -28,8 +28,8 @@ def add_folder_jobs(
 ) -> AbstractAsyncContextManager[None]:
     """Return the context that resumes the jobs. The runner interrupts them when the node stops."""
     files, top = node.monitored_files, node.config.metadata_dir
-    directory = f"{top}/folder-jobs"
-    active, ended = JobFiles(files, directory), JobFiles(files, f"{top}/folder-reports")
+    directory, reports = f"{top}/folder-jobs", f"{top}/folder-reports"
+    active, ended = JobFiles(files, directory), JobFiles(files, reports)
 
     async def load() -> FolderJobs:
         module = "garage_lite.core.workers.folders.service"
@@ -45,11 +45,14 @@ def add_folder_jobs(
         on_end = partial(_audit_failure, audit)
         return await FolderJobs(services, node.workers.runner, active, ended, on_end).load()
 
-    jobs = Lazy(load, lambda: files.exists(directory) and bool(own_names(files, directory)))
+    def has_any(*paths: str) -> bool:
+        return any(files.exists(path) and own_names(files, path) for path in paths)
+
+    jobs = Lazy(load, partial(has_any, directory, reports), saves_alone=True)
     admin.services.add(FOLDER_JOBS, jobs)
     if node.platform.is_trial_restore:
         return nullcontext()
-    return jobs.running(lambda _: active.flush())
+    return jobs.running(lambda _: active.flush(), partial(has_any, directory))
 
 
 def _audit_failure(audit: AuditLog, record: Record) -> None:

@@ -40,6 +40,7 @@ from garage_lite.web.console.handlers.credentials import (
 )
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.handlers.logins import keep_logged_in
+from garage_lite.web.console.objects.jobs import has_jobs
 from garage_lite.web.console.state.context import (
     SESSION_COOKIE,
     AccessLevel,
@@ -63,6 +64,7 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             and node.admin.features.may_store(Feature.EXTENDED_GRANTS),
             "recoveryCodes": factor and len(factor["recovery"]),
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
+            "hasJobs": await has_jobs(ctx),
             "inCluster": node is not None and not node.admin.storage.tables.single_node,
             "language": ctx.language,
             "version": __version__,

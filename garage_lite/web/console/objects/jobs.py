@@ -24,13 +24,14 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import OperationAborted
+from garage_lite.core.errors import DiskUnavailable, OperationAborted, Unavailable
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, party_of
 from garage_lite.core.store.files.following import Fate, Plan
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
+from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.record import EXAMPLES_MAX, Kind, Record, Request, Stop, Tally
 from garage_lite.core.workers.folders.run import NAMED_MAX
 from garage_lite.core.workers.folders.service import FolderJobs
@@ -55,7 +56,12 @@ _TIME_MS_MAX: Final = 10**17
 
 
 async def folder_jobs(ctx: RequestContext) -> FolderJobs:
-    return await ctx.node.admin.services.require(FOLDER_JOBS).get()
+    try:
+        return await ctx.node.admin.services.require(FOLDER_JOBS).get()
+    except OSError as error:
+        raise DiskUnavailable(
+            coded("folder_job.unread", "The saved jobs can't be read: {why}", why=str(error))
+        ) from error
 
 
 def _invalid(ctx: RequestContext, field: str) -> AdminError:
@@ -309,6 +315,16 @@ def _job_json(ctx: RequestContext, jobs: FolderJobs, record: Record) -> dict[str
 
 def _visible(ctx: RequestContext, jobs: FolderJobs) -> list[Record]:
     return [each for each in jobs.records() if not ctx.is_member or each.owner == ctx.account_id]
+
+
+async def has_jobs(ctx: RequestContext) -> bool:
+    """Return whether `list_jobs` has anything to show, or an error."""
+    lazy = ctx.console.node and ctx.node.admin.services.find(FOLDER_JOBS)
+    try:
+        jobs = await lazy.existing() if lazy else None
+    except (OSError, Unavailable):
+        return True
+    return jobs is not None and bool(_visible(ctx, jobs))
 
 
 async def _requested_job(ctx: RequestContext) -> tuple[FolderJobs, Record]:

@@ -1,5 +1,5 @@
 // The application shell: the navigation, and the panel that the route selects.
-import { errorText, request } from "./api.js";
+import { errorText } from "./api.js";
 import { PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
 import { Notice, Spinner } from "./parts/status.js";
@@ -41,7 +41,7 @@ function Jobs() {
   useEffect(() => {
     const load = () => loadPanelTexts().then(() => import("./parts/folder-job.js")).then(set);
     addEventListener("job-started", load);
-    request("/api/jobs").then((jobs) => jobs.length && load(), console.warn);
+    if (user.hasJobs) load();
   }, []);
   return JobList && html`<${JobList} />`;
 }

@@ -1,0 +1,111 @@
+"""Tests the routes of jobs on folders, and the earlier routes that start them, on a real node."""
+
+import pytest
+
+from tests.e2e.browser import PASSWORD
+from tests.waiting import until
+from tests.web.console.visitor import Visitor, link_status, new_member
+
+pytestmark = pytest.mark.tier("slow")
+
+
+def administrator(node):
+    visitor = Visitor(node)
+    visitor.log_in("", PASSWORD)
+    return visitor
+
+
+def bucket_with(node, name, *keys):
+    bucket, admin = node.asked("CreateBucket", {"globalAlias": name})["id"], administrator(node)
+    for key in keys:
+        admin.ask("PUT", f"/api/objects/{bucket}/content", b"x", key=key)
+    return admin, bucket, f"/api/objects/{bucket}"
+
+
+def member(node, name, bucket, folder, access):
+    visitor, grant = new_member(node, name), {"bucketId": bucket, "folder": folder}
+    node.asked("AllowBucketAccount", {"name": name, "access": access, **grant})
+    return visitor
+
+
+def test_a_member_sees_only_counts_of_others_and_only_own_jobs(node):
+    admin, bucket, at = bucket_with(node, "family", "Ours/a/1", "Ours/b/2", "Ours/c/3")
+    mia = member(node, "mia", bucket, "Ours/", "write")
+    ann = member(node, "ann", bucket, "Ours/b/", "read")
+    link = admin.ask("POST", f"{at}/links", {"seconds": 600, "kind": "folder"}, key="Ours/b/")
+    move = {"kind": "move", "keys": ["Ours/a/"], "to": "Ours/b/"}
+    named = [{"kind": "account", "name": "ann"}, {"kind": "link", "name": "Ours/b/"}]
+    assert admin.ask("POST", f"{at}/jobs/preview", move)["gains"] == named
+    counted = [{"kind": "account", "count": 1}, {"kind": "link", "count": 1}]
+    assert mia.ask("POST", f"{at}/jobs/preview", move)["gains"] == counted
+    merge = {"items": [{"from": "Ours/b/", "to": "Ours/c/"}]}
+    assert mia.call("POST", f"{at}/move", merge | {"access": "follows"}).status == 409
+    assert admin.call("POST", f"{at}/move", merge).status == 409
+
+    rename = {"kind": "move", "keys": ["Ours/b/"], "to": "Ours/", "name": "d"}
+    job = mia.ended(mia.ask("POST", f"{at}/jobs", rename)["job"])
+    assert (job["state"], job["files"], job["totalBytes"]) == ("finished", 1, 1)
+    assert ann.call("GET", f"{at}/content", key="Ours/d/2").status == link_status(node, link) == 200
+    assert [each["owner"] for each in admin.ask("GET", "/api/jobs")] == ["mia"]
+    assert [each.ask("GET", "/api/session")["hasJobs"] for each in (mia, ann)] == [True, False]
+    for method, path in (("GET", ""), ("DELETE", ""), ("POST", "/cancel")):
+        assert ann.call(method, f"/api/jobs/{job['id']}{path}").status == 404
+    entry = admin.ask("GET", "/api/audit")[1]
+    details = {"file": ["Ours/b/"], "to": "Ours/d", "variant": "move", "bucket": "family"}
+    assert (entry["account"], entry["details"]) == ("mia", details)
+    mia.ask("DELETE", f"/api/jobs/{job['id']}")
+    assert admin.ask("GET", "/api/jobs") == []
+
+
+def test_the_earlier_routes_keep_their_form(node):
+    admin, _, at = bucket_with(node, "earlier", "a/1", "a/2", "b/2", "x", "y")
+
+    def call(verb, *pairs, **more):
+        items = [{"from": source, "to": target} for source, target in pairs]
+        done = admin.ask("POST", f"{at}/{verb}", {"items": items, **more})
+        problems = [(each["key"], each["reason"]) for each in done["problems"]]
+        return done["finished"], done["after"], done["files"], problems, done["stopped"]
+
+    assert call("move", ("a/", "b/")) == (0, None, 0, [("a/2", "exists")], True)
+    assert call("copy", ("a/", "b/")) == (1, None, 1, [("a/2", "exists")], False)
+    assert call("move", ("a/", "b/"), replace=True) == (1, None, 2, [], False)
+    assert call("move", ("a/", "b/")) == (1, None, 0, [("a/", "gone")], False)
+    assert call("move", ("y", "b/1"), ("x", "z")) == (2, None, 1, [("y", "exists")], False)
+    assert admin.ask("GET", "/api/jobs") == []
+
+
+def test_a_bad_request_is_refused_and_changes_nothing(node):
+    admin, _, at = bucket_with(node, "bad", "a/1")
+    move = {"kind": "move", "keys": ["a/"], "to": "b/"}
+    for change in (
+        *({"kind": kind} for kind in (None, "erase", [])),
+        *({"keys": keys} for keys in ([], "a/", [""], [1], ["\ud800"], ["k"] * 1001)),
+        *({"to": to} for to in (None, "b", "", "a/b/")),
+        *({"name": name} for name in ("", "x/y", 1)),
+        {"access": "both"},
+        {"everything": {"folder": ""}},
+        {"kind": "delete", "keys": [], "everything": {}},
+        {"kind": "delete", "keys": [], "everything": {"folder": "", "search": 1}},
+        {"kind": "delete", "keys": [], "everything": {"folder": "", "except": None}},
+        {"kind": "restore", "period": [2, 1]},
+        {"kind": "restore", "deletions": ["yesterday"]},
+    ):
+        assert admin.call("POST", f"{at}/jobs", move | change).status == 400, change
+    assert admin.ask("GET", at)["folders"] == ["a/"]
+
+
+def test_a_job_goes_on_after_a_kill_without_a_visit(node):
+    admin, _, at = bucket_with(node, "killed", *(f"a/{n}" for n in range(10)))
+    for n in range(30):
+        admin.ask("POST", f"{at}/copy", {"items": [{"from": "a/", "to": f"Old/{n}/"}]})
+    admin.ask("POST", f"{at}/jobs", {"kind": "move", "keys": ["Old/"], "to": "", "name": "New"})
+    node.kill()
+    node.start()
+    records = node.directory / "meta" / "folder-jobs"
+    until(lambda: not list(records.iterdir()))
+    admin = administrator(node)
+    (job,) = admin.ask("GET", "/api/jobs")
+    assert (job["state"], job["failed"]) == ("finished", 0)
+    assert admin.ask("GET", at)["folders"] == ["New/", "a/"]
+    counted = admin.ask("POST", f"{at}/jobs/preview", {"kind": "delete", "keys": ["New/"]})
+    assert counted["files"] == 300 or not counted["complete"]
