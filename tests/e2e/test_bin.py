@@ -114,8 +114,21 @@ def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
 
     page.goto(f"{url}/files?at=Trip/")
     page.get_by_label("Sort order").select_option("name_descending")
+    press(page, "Grid")
     page.reload()
-    expect(page.locator(".name-cell").first).to_have_text("260.jpg")
+    expect(page.locator(".tiles > li").first).to_contain_text("260.jpg")
+    box(page, "259.jpg").click()
+    box(page, "257.jpg").click(modifiers=["Shift"])
+    page.keyboard.press("Shift+ArrowRight")
+    expect(status).to_have_text("4 selected")
+
+    page.goto(f"{url}/files")
+    page.get_by_role("searchbox").fill("jpg")
+    box(page, "Trip/260.jpg").click()
+    press(page, "Select all 259")
+    box(page, "Trip/259.jpg").click()
+    delete_selection(page)
+    assert current(client, at) == ["Trip/259.jpg"]
 
 
 def test_a_folder_that_spans_requests_is_one_row_once_it_is_counted(page, node, client):

@@ -239,6 +239,9 @@ def test_a_search_and_the_bin_hide_what_a_member_may_not_list(node, home):
     found = sam.ask("GET", f"{at}/sorted", search="X")
     assert ([each["key"] for each in found["entries"]], found["read"]) == (["b/x", "d/e/x"], 2)
     assert b"secret" not in sam.call("GET", f"{at}/zip", key="b/").body
+    everything = json.dumps({"folder": "", "search": "x", "except": ["d/e/x"]})
+    archive = sam.call("POST", f"{at}/zip", form={"everything": everything}).body
+    assert zipfile.ZipFile(io.BytesIO(archive)).namelist() == ["searched/b/x"]
     home.admin.ask("POST", f"{at}/delete", {"keys": keys})
     assert [each["key"] for each in sam.ask("GET", f"{at}/deleted")["objects"]] == ["b/x", "d/e/x"]
     rows = sam.ask("GET", f"{at}/bin")["entries"]

@@ -47,7 +47,7 @@ from garage_lite.web.console.objects.request import (
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 
-KEYS_MAX: Final = 1000
+KEYS_MAX: Final = 5000
 PREVIEW_US: Final = 1_000_000
 """How long a preview checks files. The job checks all of them before it changes any."""
 WAIT_SECONDS: Final = 0.5

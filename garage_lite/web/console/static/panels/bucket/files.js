@@ -3,6 +3,7 @@ import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
+import { isSystemFile } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
 import { mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
@@ -24,7 +25,12 @@ export function Tab({ bucket, query, reload }) {
   const { order, setOrder, view } = options;
   const search = options.typed.trim();
   const folder = useFolder(bucket.id, at, { search, ...order });
-  const selection = useSelection(folder, { folder: at, search }, Boolean(search));
+  const visible = folder.entries?.filter(({ key }) => view !== "grid" || !isSystemFile(key));
+  const selection = useSelection(
+    { ...folder, entries: visible },
+    { folder: at, search },
+    Boolean(search),
+  );
   const { add, checking, question } = useAdding(bucket, at);
   const [dialog, setDialog] = useState({});
   const [packing, setPacking] = useState(false);

@@ -2,10 +2,13 @@
 //
 // A selection is either a set of keys, or everything except a set of keys. Its size in memory
 // therefore depends on what the user clicked and not on the size of the folder.
+import { Icon } from "../../../parts/icon.js";
 import { t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 
 const NOTHING = { isAll: false, keys: new Set(), recent: [] };
+/** "Select all" names each entry up to this number, so that dialogs can list them. */
+const NAMED_MAX = 200;
 const STEPS = { ArrowUp: -1, ArrowLeft: -1, ArrowDown: 1, ArrowRight: 1 };
 
 /** Return the keys of `entries` from one key to another, in either order. */
@@ -52,7 +55,9 @@ export function useSelection(
   const between = recent.length === 2 && recent.every(has) ? rangeOf(entries, ...recent) : [];
   const clear = () => store({ ...NOTHING, id });
   const selectAll = () =>
-    total > loaded.length ? store({ ...NOTHING, id, isAll: true }) : set(loaded, true);
+    total > Math.min(loaded.length, NAMED_MAX)
+      ? store({ ...NOTHING, id, isAll: true })
+      : set(loaded, true);
   return {
     count,
     total,
@@ -124,8 +129,11 @@ export function SelectionBar({ selection, children }) {
   return (
     count > 0 &&
     html`<div class="chosen">
-      <div class="row"><span role="status">${t("files.chosen", { n: count })}</span>
+      <div class="row chosen-count">
+        <button class="button quiet icon small" aria-label=${t("files.choose_none")} title=${t("files.choose_none")}
+          onClick=${clear}><${Icon} name="close" /></button>
+        <span role="status">${t("files.chosen", { n: count })}</span>
         ${button(selectAll, t("selection.all", { n: total }))}${button(selectBetween, t("selection.between"))}</div>
-      <div class="row">${children}${button(clear, t("files.choose_none"))}</div></div>`
+      <div class="row">${children}</div></div>`
   );
 }

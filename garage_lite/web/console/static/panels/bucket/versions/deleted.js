@@ -134,7 +134,7 @@ function detailsOf({ key, cause, first, last, files, size, isCounting }) {
 function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory }) {
   const { path, deletion } = rowOf(row.key);
   const name = labelOf(path, folder);
-  const label = html`<${Icon} name=${iconOf(path)} /><strong>${name}</strong>`;
+  const label = html`<${Icon} name=${iconOf({ key: path, size: row.size })} /><strong>${name}</strong>`;
   const inside = to("buckets", bucket.id, "deleted", {
     at: path,
     deletion: !row.isCounting && deletion,
