@@ -58,11 +58,7 @@ def current(client, at):
     return [each["key"] for each in client.ask("GET", f"{at}/sorted", search="jpg")["entries"]]
 
 
-def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
-    keys = [f"Trip/{n}.jpg" for n in range(1, 261)]
-    at, url = filled(node, client, "large", keys)
-    page.goto(f"{url}/files?at=Trip/")
-    status, names = page.locator(".chosen [role=status]"), page.locator(".versions strong")
+def select_ranges(page, status):
     box(page, "2.jpg").click()
     box(page, "5.jpg").click(modifiers=["Shift"])
     expect(status).to_have_text("4 selected")
@@ -76,6 +72,14 @@ def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
     press(page, "Select the range")
     expect(status).to_have_text("9 selected")
     press(page, "Clear selection")
+
+
+def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
+    keys = [f"Trip/{n}.jpg" for n in range(1, 261)]
+    at, url = filled(node, client, "large", keys)
+    page.goto(f"{url}/files?at=Trip/")
+    status, names = page.locator(".chosen [role=status]"), page.locator(".versions strong")
+    select_ranges(page, status)
     box(page, "1.jpg").click()
     delete_selection(page)
 

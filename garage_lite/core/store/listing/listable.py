@@ -35,7 +35,8 @@ class Listable:
     def first_from(self, key: bytes) -> bytes:
         """Return `key` if it may be shown, or else a greater key before which none may, or END.
         `key` must begin with the prefix."""
-        folder = key[: max(key.rfind(b"/") + 1, len(self.prefix))]
+        parent, slash, _ = key.rpartition(b"/")
+        folder = max(parent + slash, self.prefix, key=len)
         if folder == self._allowed:
             return key
         if self._hidden[0] <= key < self._hidden[1]:

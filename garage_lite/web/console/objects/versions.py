@@ -8,6 +8,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.errors import CallerError
+from garage_lite.core.model.objects import MOVED
 from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionEntry
@@ -59,6 +60,7 @@ def _version_json(entry: VersionEntry) -> dict[str, Any]:
         "key": entry.key.decode("utf-8", "replace"),
         "version": entry.version_id,
         "marker": entry.is_marker,
+        "moved": bool(entry.attributes.get(MOVED)),
         "latest": entry.is_latest,
         "size": entry.size,
         "modified": entry.mtime_ms,

@@ -67,7 +67,7 @@ export function HistoryDialog({ bucket, name, close, changed }) {
           ? html`<ul class="names versions">${versions.map(
               (one) => html`
         <li key=${one.version}><div><strong>${withSeconds(one.modified)}</strong> ${one.latest && html`<${Tag} kind="good">${t("versions.current")}<//>`}
-            <p class="soft small-text">${one.marker ? t("versions.marker") : bytes(one.size)}</p></div>
+            <p class="soft small-text">${one.marker ? t(one.moved ? "bin.moved_marker" : "versions.marker") : bytes(one.size)}</p></div>
           ${doomed === one.version ? confirmation(one) : actions(one)}</li>`,
             )}</ul>`
           : html`<p>${t(after ? "versions.no_older" : "versions.none")}</p>`}<//>
