@@ -58,6 +58,7 @@ UNLOADED = (
     "garage_lite.services.auto_update.service",
     "garage_lite.services.transfer.client",
     "garage_lite.web.console.wizard",
+    "garage_lite.core.workers.folders",
     "garage_lite.web.k2v",
     "garage_lite.web.site.service",
 )

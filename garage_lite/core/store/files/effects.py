@@ -118,6 +118,8 @@ class Comparison:
             found.gains += [party] if (False, True) in changes else []
             found.loses += [party] if (True, False) in changes and self._plan else []
         for each, fate in self._fates.items():
+            if self._plan is not None and each in self._plan.doubts:
+                continue  # The plan names it, with the reason.
             named = found.follows if fate is Fate.FOLLOWS else found.loses
             if (party := party_of(each.holder)) not in named:
                 named.append(party)

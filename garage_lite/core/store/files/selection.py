@@ -30,7 +30,7 @@ def paths_to(key: bytes) -> Iterator[bytes]:
 
 
 def parent_of(key: bytes) -> bytes:
-    return key[: key.rfind(b"/", 0, -1) + 1]
+    return b"".join(key.removesuffix(b"/").rpartition(b"/")[:2])
 
 
 def outermost(keys: Iterable[bytes]) -> list[bytes]:

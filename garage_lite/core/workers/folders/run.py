@@ -345,6 +345,8 @@ class Run:
         record, self.waiting = self.record, None
         if not record.fates:
             return
+        if record.stop is not None and not (record.done.keys or record.was_interrupted):
+            record.fates = {"": Fate.STAYS}  # Nothing has moved.
         # Saved first, so that no restart moves the files of a later folder with the old name.
         await self._enter(Phase.SETTLING)
         settle = partial(self._following().settle, record.fates, is_complete=record.stop is None)

@@ -76,9 +76,9 @@ class FolderJobs:
                 self._launch(record)
         return self
 
-    def records(self) -> list[Record]:
-        """Return the active and the ended jobs, oldest first."""
-        return list(self._records.values())
+    def records(self, owner: str | None = None) -> list[Record]:
+        """Return the active and the ended jobs of one person or of all, oldest first."""
+        return [each for each in self._records.values() if owner in (None, each.owner)]
 
     def run_of(self, record: Record) -> Run | None:
         return self._runs.get(record.id)

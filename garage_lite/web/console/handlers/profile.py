@@ -18,10 +18,12 @@ from urllib.parse import quote
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.errors import Unavailable
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.passwords import password_problem
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.accounts import account_json
+from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.second_factor import (
     SecondFactor,
@@ -40,7 +42,6 @@ from garage_lite.web.console.handlers.credentials import (
 )
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.handlers.logins import keep_logged_in
-from garage_lite.web.console.objects.jobs import has_jobs
 from garage_lite.web.console.state.context import (
     SESSION_COOKIE,
     AccessLevel,
@@ -64,13 +65,23 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             and node.admin.features.may_store(Feature.EXTENDED_GRANTS),
             "recoveryCodes": factor and len(factor["recovery"]),
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
-            "hasJobs": await has_jobs(ctx),
+            "hasJobs": await _has_jobs(ctx),
             "inCluster": node is not None and not node.admin.storage.tables.single_node,
             "language": ctx.language,
             "version": __version__,
             "hostname": None if node is None else node.admin.facts.hostname,
         }
     )
+
+
+async def _has_jobs(ctx: RequestContext) -> bool:
+    """Return whether the user's list of jobs on folders has anything to show, or an error."""
+    lazy = ctx.console.node and ctx.node.admin.services.find(FOLDER_JOBS)
+    try:
+        jobs = await lazy.existing() if lazy else None
+    except (OSError, Unavailable):
+        return True
+    return jobs is not None and bool(jobs.records(ctx.account_id if ctx.is_member else None))
 
 
 async def list_password_operations(ctx: RequestContext) -> web.StreamResponse:

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import DiskUnavailable, OperationAborted, Unavailable
+from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, party_of
 from garage_lite.core.store.files.following import Fate, Plan
@@ -314,17 +314,7 @@ def _job_json(ctx: RequestContext, jobs: FolderJobs, record: Record) -> dict[str
 
 
 def _visible(ctx: RequestContext, jobs: FolderJobs) -> list[Record]:
-    return [each for each in jobs.records() if not ctx.is_member or each.owner == ctx.account_id]
-
-
-async def has_jobs(ctx: RequestContext) -> bool:
-    """Return whether `list_jobs` has anything to show, or an error."""
-    lazy = ctx.console.node and ctx.node.admin.services.find(FOLDER_JOBS)
-    try:
-        jobs = await lazy.existing() if lazy else None
-    except (OSError, Unavailable):
-        return True
-    return jobs is not None and bool(_visible(ctx, jobs))
+    return jobs.records(ctx.account_id if ctx.is_member else None)
 
 
 async def _requested_job(ctx: RequestContext) -> tuple[FolderJobs, Record]:

@@ -58,7 +58,7 @@ async def _handle(ctx: RequestContext, kind: Kind) -> web.StreamResponse:
     skip, access = fields.get("skip") is True or not is_folder, access_choice(ctx, fields)
     asked = Request(kind, source.rights.principal, *buckets, chosen, replace, skip, access)
     jobs = await folder_jobs(ctx)
-    own = (each for each in jobs.records() if each.owner == ctx.account_id)
+    own = jobs.records(ctx.account_id)
     record = next((each for each in own if after and each.id == after[1]), None)
     files, size = (int(after[2]), int(after[3])) if after and record else (0, 0)
     record = record or await started(ctx, asked, WAIT_SECONDS)

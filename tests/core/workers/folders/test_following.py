@@ -119,6 +119,20 @@ async def test_a_merge_opens_existing_files_only_by_an_administrators_choice(h, 
 
 @slow
 @simulated
+async def test_a_merge_that_stops_before_its_first_file_gives_nothing(h):
+    await shared_folder(h)
+    await h.put("New/tax")
+    await h.give("root", "Older/")
+    await h.accounts.set(h.account("root"), admin=True)
+    job, go_on = await h.paused("move", "Old/", "New/", by="root", access=Fate.FOLLOWS, after=0)
+    await h.accounts.disable(h.account("root"))
+    go_on.set()
+    assert (await h.ended(job)).stop == "account"
+    assert (h.grants("ann"), h.link("folder").key) == ({"Old/": "read"}, "Old/")
+
+
+@slow
+@simulated
 async def test_a_member_cannot_carry_a_grant_into_a_folder_that_only_takes_files(h):
     await h.store_bucket(replace(VERSIONED, aliases=LwwMap().set("home", True, 1)))
     await h.put("Mine/1")
