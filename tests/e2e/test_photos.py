@@ -342,11 +342,11 @@ def visit(page, url, password=""):
         return screen, traffic.sizes(*IMAGES)
 
 
-@pytest.mark.parametrize(("count", "pixels"), [(30, (4000, 3000)), (300, (1280, 960))])
+@pytest.mark.parametrize(("count", "pixels"), [(30, (4000, 3000)), (300, (1600, 1200))])
 def test_a_screen_is_light_and_a_second_visit_loads_no_image(
     browser, page, album, tmp_path, record_property, count, pixels
 ):
-    photo = noisy(page, *pixels, quality=0.88)
+    photo = noisy(page, *pixels, quality=0.95 if count == 30 else 0.9)
     assert len(photo) > (3_000_000 if count == 30 else 380_000)
     album.open(page, "list")
     album.upload(page, {f"{n:03}.jpg": photo + n.to_bytes(2) for n in range(count)}, tmp_path)
