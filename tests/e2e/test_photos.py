@@ -272,6 +272,40 @@ def test_embedded_previews_are_drawn_upright(page, album, place):
         assert traffic.sizes(*IMAGES) == []
 
 
+def test_a_reader_s_grid_downloads_no_original(page, album):
+    def as_reader(route):
+        member = {"folders": [{"folder": "", "read": True, "write": False}]}
+        route.fulfill(json=info | {"member": member})
+
+    photo = noisy(page, 1600, 1200)
+    album.put({"1.jpg": photo, "2.png": photo, "3.jpg": with_exif(photo, noisy(page, 160, 120), 1)})
+    info, traffic = album.client.ask("GET", "/v2/GetBucketInfo", id=album.id), Traffic(page)
+    page.route("**/GetBucketInfo?*", as_reader)
+    album.open(page)
+    expect(page.locator(".drawn")).to_have_count(1)
+    page.wait_for_load_state("networkidle")
+    assert sum(traffic.sizes(*IMAGES)) < 40_000 and not album.thumbnails()
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_a_file_that_cannot_be_decoded_shows_its_kept_thumbnail(page, album, place):
+    album.put({"1.heic": HEIC, "2.mov": HEIC})
+    for entry in album.client.ask("GET", album.at)["objects"]:
+        query = {"key": entry["key"], "content": entry["content"], "width": "40", "height": "30"}
+        kept = album.client.call("PUT", f"{album.at}/thumbnail", noisy(page, 200, 150), **query)
+        assert kept.status == 200
+    album.show(page, place)
+    expect(page.locator(".drawn")).to_have_count(2)
+    tile(page, "1.heic").click()
+    for name, text in (("1.heic", "HEIC file"), ("2.mov", "play this video")) * 2:
+        expect(page.locator(SHOWN)).to_contain_text(text)
+        image = page.locator(SHOWN).get_by_role("img", name=name)
+        expect(image).to_have_js_property("naturalWidth", 200)
+        expect(page.locator(SHOWN).get_by_role("link")).to_be_in_viewport(ratio=1)
+        picture(page, f"viewer-{place}-{name}", full_page=False)
+        page.keyboard.press("ArrowRight" if name == "1.heic" else "ArrowLeft")
+
+
 def test_large_previews_wait_for_the_visitor_to_scroll(page, album):
     image, preview = noisy(page, 800, 600), noisy(page, 160, 120).ljust(60_000, b"\0")
     album.put({f"{n}.jpg": with_exif(image, preview, 1) for n in range(40)})
