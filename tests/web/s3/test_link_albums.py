@@ -4,16 +4,24 @@ import html
 import re
 
 import pytest
+import pytest_asyncio
 
 from garage_lite.core.store.objects.thumbnails import store_thumbnail
 from garage_lite.web.s3.links import album, assets, media, pages, password
 from tests.thumbnail_images import jpeg
 from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
-from tests.web.s3.test_links import w  # noqa: F401
+from tests.web.s3.link_world import LinkWorld
 
 BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
 JPEG = jpeg()
+
+
+@pytest_asyncio.fixture
+async def w(tmp_path):
+    async with LinkWorld(tmp_path) as world:
+        await world.call("PUT", "/bucket")
+        yield world
 
 
 def urls(answer, attribute):
@@ -24,7 +32,7 @@ def names(answer):
     return list(map(html.unescape, re.findall("<span>([^<]*)</span>", answer.body.decode())))
 
 
-async def test_only_photos_and_videos_are_displayed(w, monkeypatch):  # noqa: F811
+async def test_only_photos_and_videos_are_displayed(w, monkeypatch):
     monkeypatch.setattr(album, "PAGE_PICTURES", 1)
     keys = ("._a.jpg", 'a"><b>.JPG', "b.mov", "c.png", "d.svg", "e.html", "f/g")
     await w.fill(*(f"in/{key}" for key in keys), headers={"content-type": "text/html"})
@@ -57,7 +65,7 @@ async def test_only_photos_and_videos_are_displayed(w, monkeypatch):  # noqa: F8
 
 
 @pytest.mark.tier("medium")
-async def test_a_photo_s_address_lasts_and_opens_nothing_else(w, monkeypatch):  # noqa: F811
+async def test_a_photo_s_address_lasts_and_opens_nothing_else(w, monkeypatch):
     await w.fill("in/a.jpg", "in/b.jpg")
     bucket, objects = w.names.resolve("bucket"), w.context.objects
     version = await objects.head(bucket.id, b"in/a.jpg")
@@ -83,7 +91,7 @@ async def test_a_photo_s_address_lasts_and_opens_nothing_else(w, monkeypatch):  
     assert [(await w.visit(link, url)).status for url in (source, thumbnail)] == [404, 404]
 
 
-async def test_only_a_browser_gets_a_page_for_one_photo(w):  # noqa: F811
+async def test_only_a_browser_gets_a_page_for_one_photo(w):
     await w.fill("a.jpg", "a.svg")
     link = await w.link("file", "a.jpg")
     for headers in ({}, {"Accept": "text/html, image/jpeg, */*"}, BROWSER | {"Range": "bytes=0-"}):
