@@ -156,12 +156,20 @@ class Transfers(Scope):
             raise NotTransferred(Reason.EXISTS)
 
     async def move(
-        self, key: bytes, target: Scope, new_key: bytes, *, replace: bool, deleted: bool = False
+        self,
+        key: bytes,
+        target: Scope,
+        new_key: bytes,
+        *,
+        replace: bool,
+        deleted: bool = False,
+        copied: ObjectVersion | None = None,
     ) -> int | None:
         """Move a file and return its size. Raises like `copy`.
 
         With `deleted`, a file in the bin is renamed too, as far as `check_move` says that its
         history follows, and the result is None. Repeating an interrupted rename finishes it.
+        `copied` is a version that an interrupted move has copied already.
         """
         version = await self._movable(key, target, new_key, replace, deleted)
         if target.bucket.id == self.bucket.id:
@@ -177,7 +185,8 @@ class Transfers(Scope):
         self._check_current(version)
         # A public ACL follows a renamed file, but never publishes a second file or another bucket.
         acl = restored_acl(self.bucket, version) if target.bucket.id == self.bucket.id else None
-        await self._copy(key, version, target, new_key, acl=acl, replace=replace)
+        if copied is None or copied.timestamp != version.timestamp:
+            await self._copy(key, version, target, new_key, acl=acl, replace=replace)
         unchanged = WriteCondition(if_version=version)
         try:
             await self.store.objects.delete(self.bucket, key, condition=unchanged, is_move=True)

@@ -12,6 +12,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.quotas import Growth, check_growth, has_quotas
 from garage_lite.core.store.files.following import Sharing
 from garage_lite.core.store.files.scope import Store
@@ -201,24 +202,23 @@ class Transfer(Task):
 
     async def _act(self, entry: Entry, is_repeat: bool) -> None:
         new_key, replace = self._new_key(entry), self._request.replace
-        if is_repeat and await self._is_copied(entry.key, new_key):
-            if not self._is_move:
-                return
-            replace = True
+        copied = await self._copied(entry.key, new_key) if is_repeat else None
         if self._is_move:
-            deleted = self._takes_deleted(entry)
-            await self.files.move(entry.key, self.target, new_key, replace=replace, deleted=deleted)
-        else:
+            deleted, replace = self._takes_deleted(entry), replace or copied is not None
+            await self.files.move(
+                entry.key, self.target, new_key, replace=replace, deleted=deleted, copied=copied
+            )
+        elif copied is None:
             await self.files.copy(entry.key, self.target, new_key, replace=replace)
 
-    async def _is_copied(self, key: bytes, new_key: bytes) -> bool:
-        """Return whether the same content has been written to the new name since the job began."""
+    async def _copied(self, key: bytes, new_key: bytes) -> ObjectVersion | None:
+        """Return the file if its content has been written to the new name since the job began."""
         objects = self.files.store.objects
         (here,) = await objects.heads(self._request.source, [key])
         (there,) = await objects.heads(self._request.target, [new_key])
         if here is None or there is None or there.mtime_ms < self._record.created_ms:
-            return False
-        return (here.size, here.etag_text) == (there.size, there.etag_text)
+            return None
+        return here if (here.size, here.etag_text) == (there.size, there.etag_text) else None
 
 
 class Deletion(Task):
