@@ -48,6 +48,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "simulator": (
         "tests/sim/test_cluster.py",
         "tests/sim/test_year.py",
+        "tests/sim/test_folders.py",
         "tests/sim/cases/test_healing.py",
         "tests/sim/cases/test_rebuild.py",
         "tests/sim/cases/test_full_metadata.py",

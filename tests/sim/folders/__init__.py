@@ -1,0 +1,9 @@
+"""Seeded sequences of operations on files and folders, and who can read which bytes after each.
+
+model.py      what the manual promises about files, grants and links
+survey.py     what each principal can really reach, and what the model allows
+story.py      chooses the steps, interrupts jobs, and compares
+simulated.py  carries out steps on simulated nodes, through the file service and the job runner
+real.py       carries out steps on a real node, through the console, S3 and links
+mutants.py    deliberate faults that the comparison must find
+"""

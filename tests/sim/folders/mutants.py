@@ -1,0 +1,73 @@
+"""Deliberate faults, each of which some seed must find. Each has a part of its failure message."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from unittest.mock import patch
+
+from garage_lite.core.model.accounts import Account
+from garage_lite.core.model.objects import thumbnail_of
+from garage_lite.core.store.files import transfer
+from garage_lite.core.store.files.following import Fate, Plan
+from garage_lite.core.store.files.history import History
+from garage_lite.core.store.listing.listable import Listable
+from garage_lite.core.store.share_links import ShareLinks
+from tests.core.store.world import Bytes
+
+_move, _pack = transfer.Transfers.move, Plan.pack
+
+
+async def _leave_history(*_: Any) -> None:
+    raise transfer._HistoryStays
+
+
+async def _nothing(*_: Any) -> None:
+    return None
+
+
+async def _remove_first(files: Any, key: bytes, target: Any, new_key: bytes, **options: Any) -> Any:
+    """The result is right unless the move is interrupted."""
+    file = await files.stat(key) if target.bucket.id != files.bucket.id else None
+    if file is None or thumbnail_of(file.version.attributes):
+        return await _move(files, key, target, new_key, **options)
+    data = b"".join([piece async for piece in await files.read(file)])
+    await files.store.objects.delete(files.bucket, key, is_move=True)
+    return (await target.write(new_key, Bytes(data), ())).size
+
+
+async def _remove_any(files: Any, key: bytes, version_id: str, _: Any) -> None:
+    await files.require_write(key)
+    await files.store.objects.delete(files.bucket, key, version_id)
+
+
+def _all_follow(plan: Plan) -> dict[str, str]:
+    return dict.fromkeys(_pack(plan), Fate.FOLLOWS) if plan.doubts else _pack(plan)
+
+
+REMOVED_BEFORE_COPY: Final = patch.object(transfer.Transfers, "move", _remove_first)
+MUTANTS: Final = {
+    "history left behind": (
+        patch.object(transfer, "rename", _leave_history),
+        "histories|neither|stopped|left out",
+    ),
+    "a grant does not follow": (
+        patch.object(Account, "with_moved_grant", lambda account, *_, keep: account),
+        "(ann|bob|eve) (reaches|does not reach)",
+    ),
+    "a link stays on the old name": (
+        patch.object(ShareLinks, "move", _nothing),
+        r"link \d (reaches|does not reach)",
+    ),
+    "access follows into a merge although it should end": (
+        patch.object(Plan, "pack", _all_follow),
+        "reaches",
+    ),
+    "a search leaves the member's folders": (
+        patch.object(Listable, "shows", lambda *_: True),
+        "reaches",
+    ),
+    "any writer deletes permanently": (
+        patch.object(History, "remove_version", _remove_any),
+        "the right",
+    ),
+}

@@ -1,0 +1,90 @@
+"""Seeded sequences of operations on files and folders, compared with a model (see folders/)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+import pytest
+
+from tests.seeds import SEED_OFFSET, seeds
+from tests.sim.folders.model import ADMIN, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
+from tests.sim.folders.mutants import MUTANTS, REMOVED_BEFORE_COPY
+from tests.sim.folders.simulated import scripted, simulate
+from tests.sim.folders.story import Story
+
+STEPS = 25
+
+
+def cases(numbers: range) -> list[object]:
+    return [pytest.param(seed, id=str(seed - SEED_OFFSET)) for seed in numbers]
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize(("nodes", "steps"), [(1, 20), (3, 8)])
+def test_a_short_sequence(nodes: int, steps: int) -> None:
+    simulate(SEED_OFFSET, nodes, steps)
+
+
+@pytest.mark.parametrize("seed", cases(seeds(1, 31)))
+def test_one_node(seed: int) -> None:
+    simulate(seed, 1, STEPS)
+
+
+@pytest.mark.parametrize("seed", cases(seeds(31, 39)))
+def test_three_nodes(seed: int) -> None:
+    simulate(seed, 3, STEPS)
+
+
+def at_each_point(script: Callable[[Story, int], Awaitable[None]], points: int) -> None:
+    async def checked(point: int, story: Story) -> None:
+        with story.explained():
+            await script(story, point)
+            await story.check()
+
+    for point in range(points):
+        scripted(partial(checked, point))
+
+
+def cut_power_at_each_point(kind: str, buckets: tuple[str, str]) -> None:
+    async def script(story: Story, point: int) -> None:
+        source, target = (Place(bucket, "a/") for bucket in buckets)
+        for name in "1234":
+            await story.put(ADMIN, Place(source.bucket, f"a/{name}.txt"))
+        await story.carry_out(Job(kind, ADMIN, source, target), "power cut", point)
+
+    at_each_point(script, 18)
+
+
+@pytest.mark.parametrize("kind", ["move", "copy"])
+@pytest.mark.parametrize(
+    "buckets", [(PLAIN, FAMILY), (SECRET, FAMILY), (FAMILY, SECRET)], ids="-".join
+)
+def test_a_resumed_job_copies_no_file_twice(kind: str, buckets: tuple[str, str]) -> None:
+    cut_power_at_each_point(kind, buckets)
+
+
+def test_a_merge_that_is_canceled_before_its_first_file_gives_no_access() -> None:
+    async def script(story: Story, point: int) -> None:
+        for name in ("a/1.txt", "a/2.txt", "a/3.txt", "b/4.txt"):
+            await story.put(ADMIN, Place(FAMILY, name))
+        source, target = Place(FAMILY, "a/"), Place(FAMILY, "b/")
+        await story.give("ann", source, READ)
+        await story.carry_out(Job("move", ADMIN, source, target, access=FOLLOWS), "cancel", point)
+
+    at_each_point(script, 8)
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_deliberate_fault_is_found(name: str) -> None:
+    fault, message = MUTANTS[name]
+    with fault, pytest.raises(AssertionError) as found:
+        for seed in range(12):
+            simulate(seed, 1, STEPS)
+    assert re.search(message, str(found.value))
+
+
+def test_a_source_that_is_removed_before_its_copy_is_found() -> None:
+    with REMOVED_BEFORE_COPY, pytest.raises(AssertionError, match=r"\(None, \(\d,\)\)"):
+        cut_power_at_each_point("move", (PLAIN, FAMILY))
