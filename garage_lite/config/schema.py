@@ -362,7 +362,7 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     "trusted_proxies": Key(
         _proxies,
         'addresses or networks of reverse proxies, such as `["127.0.0.1", "10.0.0.0/8"]`, or'
-        ' `"unix"` for a Unix socket; bucket policies trust their `X-Forwarded-For` and'
+        ' `"unix"` for a Unix socket; policies trust their `X-Forwarded-For` and'
         " `X-Forwarded-Proto`",
     ),
     "lifecycle_day_seconds": Key(
