@@ -5,6 +5,10 @@ nothing: the `doctor` command and the appliance's console show the result.
 
 A repair never removes a block and never queues one for removal. The metadata may be damaged or
 older than the blocks, so a missing reference proves nothing.
+
+A replica may lack what another node also stores, or stored before a layout change. A wrong checksum
+and a wrong counter are always damage. So is a block that this node stored and no longer has, or
+that it found on no other node, until it is back or its objects are deleted.
 """
 
 from __future__ import annotations
