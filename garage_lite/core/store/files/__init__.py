@@ -1,21 +1,21 @@
 """The file service, which acts on files for a principal. Unlike the rest of the store, it
 authorizes each operation itself, with the same table of implied actions as S3.
 
-    principal   who acts, and from where
-    rights      what a principal may do in a bucket
-    scope       what all operations share
-    service     `Files`, which has the operations of the next six modules
-    reading     stat and read
-    listing     list a folder, walk all files below it, and search
-    writing     uploads and deletions
-    transfer    copy and move one file
-    history     versions, deleted files and restoring them
-    thumbnails  store and read the thumbnail of a file
-    search      sorting and searching a whole folder in bounded memory
-    bin         the rows of the bin, in bounded memory
-    folder_names the existing folder that a typed name means
-    ordering    sort orders and name matching
-    selection   the keys that a request for several files means, and their new names
-    following   grants and links that follow a move
-    effects     who gains or loses access by a move or copy
+    principal     who acts, and from where
+    rights        what a principal may do in a bucket
+    scope         what all operations share
+    service       `Files`, which has the operations of the next six modules
+    reading       stat and read
+    listing       list a folder, walk all files below it, and search
+    writing       uploads and deletions
+    transfer      copy and move one file
+    history       versions, deleted files and restoring them
+    thumbnails    store and read the thumbnail of a file
+    search        sorting and searching a whole folder in bounded memory
+    bin           the rows of the bin, in bounded memory
+    folder_names  the existing folder that a typed name means
+    ordering      sort orders and name matching
+    selection     the keys that a request for several files means, and their new names
+    following     grants and links that follow a move
+    effects       who gains or loses access by a move or copy
 """
