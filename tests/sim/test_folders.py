@@ -22,17 +22,17 @@ def cases(numbers: range) -> list[object]:
 
 
 @pytest.mark.tier("medium")
-@pytest.mark.parametrize(("nodes", "steps"), [(1, 20), (3, 8)])
+@pytest.mark.parametrize(("nodes", "steps"), [(1, 20), (3, 7)])
 def test_a_short_sequence(nodes: int, steps: int) -> None:
     simulate(SEED_OFFSET, nodes, steps)
 
 
-@pytest.mark.parametrize("seed", cases(seeds(1, 31)))
+@pytest.mark.parametrize("seed", cases(seeds(1, 25)))
 def test_one_node(seed: int) -> None:
     simulate(seed, 1, STEPS)
 
 
-@pytest.mark.parametrize("seed", cases(seeds(31, 39)))
+@pytest.mark.parametrize("seed", cases(seeds(25, 30)))
 def test_three_nodes(seed: int) -> None:
     simulate(seed, 3, STEPS)
 

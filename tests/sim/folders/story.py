@@ -113,7 +113,8 @@ class Story:
                 await self.put(ADMIN, self._file_in(self._folder(bucket)))
         for _ in range(4):
             await self.grant()
-        await self.link()
+        for _ in range(2):
+            await self.link()
         await self.check()
 
     # --- choices
@@ -252,7 +253,14 @@ class Story:
     # --- jobs
 
     async def move(self, kind: str = "move") -> None:
-        if (source := self._existing(self._bucket())) is None:
+        model = self.model
+        shared = [at for _, at in model.grants] + [link.place for link in model.links.values()]
+        shared = sorted(
+            place for at in shared for place in (*at.folders(), at) if at.name and model.live(at)
+        )
+        is_shared = shared and self._chance(0.5)
+        source = self.random.choice(shared) if is_shared else self._existing(self._bucket())
+        if source is None:
             return
         for _ in range(10):
             target = self._folder(source.bucket if self._chance(0.6) else self._bucket())
