@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 
 from tests.seeds import SEED_OFFSET, seeds
-from tests.sim.folders.model import ADMIN, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
-from tests.sim.folders.mutants import MUTANTS, REMOVED_BEFORE_COPY
+from tests.sim.folders.model import ADMIN, EDIT, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
+from tests.sim.folders.mutants import ANY_WRITER_REMOVES, MUTANTS, REMOVED_BEFORE_COPY
 from tests.sim.folders.simulated import scripted, simulate
 from tests.sim.folders.story import Story
 
@@ -88,3 +88,17 @@ def test_a_deliberate_fault_is_found(name: str) -> None:
 def test_a_source_that_is_removed_before_its_copy_is_found() -> None:
     with REMOVED_BEFORE_COPY, pytest.raises(AssertionError, match=r"\(None, \(\d,\)\)"):
         cut_power_at_each_point("move", (PLAIN, FAMILY))
+
+
+def test_only_some_writers_delete_permanently() -> None:
+    async def script(story: Story) -> None:
+        for name in "12121212":
+            await story.put(ADMIN, Place(FAMILY, f"a/{name}.txt"))
+        await story.give("bob", Place(FAMILY, "a/"), EDIT)
+        for _ in range(20):
+            await story.change_version()
+        await story.check()
+
+    scripted(script)
+    with ANY_WRITER_REMOVES, pytest.raises(AssertionError, match="the right"):
+        scripted(script)

@@ -114,6 +114,8 @@ class Model:
     files: dict[Place, History] = field(default_factory=dict)
     grants: dict[tuple[str, Place], int] = field(default_factory=dict)
     links: dict[str, Link] = field(default_factory=dict)
+    hides_buckets: bool = False
+    """The console opens only the buckets in which a member was given something."""
 
     def copy(self) -> Model:
         return replace(self, files={**self.files}, grants={**self.grants}, links={**self.links})
@@ -130,12 +132,17 @@ class Model:
     def may_read(self, who: str, place: Place) -> bool:
         """Decide for the current version. Older ones need a grant."""
         if (link := self.links.get(who)) is None:
-            return self.level(who, place) > NONE or Place(PLAIN, PUBLIC).holds(place)
+            is_given = any((one, at.bucket) == (who, place.bucket) for one, at in self.grants)
+            is_hidden = self.hides_buckets and who in MEMBERS and not is_given
+            return not is_hidden and self._is_open(who, place)
         if link.is_revoked or not link.place.holds(place):
             return False
         if link.place.is_folder:
             return self.level(link.owner, link.place) > NONE
-        return self.current(place) == link.content and self.may_read(link.owner, place)
+        return self.current(place) == link.content and self._is_open(link.owner, place)
+
+    def _is_open(self, who: str, place: Place) -> bool:
+        return self.level(who, place) > NONE or Place(PLAIN, PUBLIC).holds(place)
 
     def grant(self, member: str, folder: Place, level: int) -> bool:
         """Return False for a grant that would have no effect."""

@@ -45,6 +45,7 @@ def _all_follow(plan: Plan) -> dict[str, str]:
 
 
 REMOVED_BEFORE_COPY: Final = patch.object(transfer.Transfers, "move", _remove_first)
+ANY_WRITER_REMOVES: Final = patch.object(History, "remove_version", _remove_any)
 MUTANTS: Final = {
     "history left behind": (
         patch.object(transfer, "rename", _leave_history),
@@ -65,9 +66,5 @@ MUTANTS: Final = {
     "a search leaves the member's folders": (
         patch.object(Listable, "shows", lambda *_: True),
         "reaches",
-    ),
-    "any writer deletes permanently": (
-        patch.object(History, "remove_version", _remove_any),
-        "the right",
     ),
 }

@@ -41,6 +41,7 @@ def _body(status: int, body: bytes) -> bytes | None:
 class Real:
     restarts = ("stop", "kill")
     files_in_flight = 64
+    hides_buckets = True
 
     def __init__(self, node: ConsoleNode) -> None:
         self.node = node

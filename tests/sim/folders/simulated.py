@@ -123,6 +123,7 @@ def _on_node(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[A
 class Simulated:
     restarts = ("stop", "kill", "power cut")
     files_in_flight = PAGE_KEYS + WIDTH
+    hides_buckets = False
     tell: Callable[..., None]
 
     def __init__(self, cluster: Cluster) -> None:

@@ -66,7 +66,7 @@ def _readable(facts: Facts) -> set[int]:
 class Story:
     def __init__(self, driver: Any, seed: int) -> None:
         self.driver, self.seed, self.random = driver, seed, random.Random(f"folders {seed}")
-        self.model, self.survey = Model(), Survey()
+        self.model, self.survey = Model(hides_buckets=driver.hides_buckets), Survey()
         self.steps: list[str] = []
         self._uploads = 0
         self._interrupted: set[int] = set()

@@ -20,6 +20,7 @@ from tests.sim.folders.model import (
     KEY,
     MEMBERS,
     NONE,
+    VISITOR,
     History,
     Model,
     Place,
@@ -176,14 +177,14 @@ def allowed(model: Model, who: str) -> Facts:
 def required(facts: Facts, who: str) -> Facts:
     """Return those of the allowed facts that the principal must reach.
 
-    Only accounts have a search and a bin, and only a listing shows the id of a thumbnail.
+    Only accounts have a search and a bin. S3 has no thumbnails, and only a listing shows their ids.
     """
     ways = {"current", "read", "listed", "versions"} if who == KEY else {"current", "listed"}
     return {
         fact
         for fact in facts
         if (
-            who != KEY and ("current", *fact[1:]) in facts
+            who not in (KEY, VISITOR) and ("current", *fact[1:]) in facts
             if fact[0] == "thumbnail"
             else who in ACCOUNTS or fact[0] in ways
         )
