@@ -95,6 +95,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/services/certificates/test_pebble.py",
         "tests/release/test_stored_features.py",
         "tests/release/test_update_trial.py",
+        "tests/release/test_downgrade.py",
         "tests/updates/test_update.py",
         "tests/web/http/test_garbage.py",
         "tests/services/transfer/test_takeover_nodes.py",

@@ -16,8 +16,10 @@ For the same reason, a link's row keeps its first key. The node that renames a f
 records the new keys of its links, whichever node created them, and the highest count wins:
 
     "link-moves:NODE"       {id: [count of the link's moves, key, expires_ms]}
+    "links:NODE:moved"      the same links as revocations, which only earlier releases read
 
-An older node would serve such a link under the old name, so this needs `Feature.MOVED_LINKS`.
+An earlier release would serve such a link under the old name. With the second setting it refuses
+the link instead, and deletes it if it created it. A move therefore needs `Feature.MOVED_LINKS`.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ import unicodedata
 from base64 import b32encode
 from collections.abc import Collection, Mapping
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.codec import encode
 from garage_lite.core.errors import InvalidArgument, NoSuchBucket
@@ -43,12 +45,17 @@ from garage_lite.core.limits import (
 from garage_lite.core.model.access.actions import GET_OBJECT, LIST_BUCKET, PUT_OBJECT
 from garage_lite.core.model.access.conditions import OPERATION, PREFIX
 from garage_lite.core.model.access.variables import USERNAME
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.settings import SharedSettings
+
+if TYPE_CHECKING:
+    from garage_lite.core.model.access.identity import Identity
 
 TOKEN_BYTES: Final = 16
 _BASIC, _EXTENDED = "links:", "shares:"
 _MOVES: Final = "link-moves:"
+_MOVED: Final = ":moved"
 _MOVES_BYTES_MAX: Final = SHARED_SETTING_BYTES_MAX - 100
 _BASIC_FIELDS: Final = 5
 _BASIC_LINKS_MAX: Final = 200
@@ -143,13 +150,16 @@ def is_suspended(catalog: CatalogCache, link: ShareLink) -> bool:
         return False
     if (account := catalog.account(link.account)) is None or not account.is_active:
         return True
+    return not may_share(catalog.identity(account.id), catalog.bucket_by_id(link.bucket_id), link)
+
+
+def may_share(creator: Identity, bucket: Bucket, link: ShareLink) -> bool:
     action = LINK_ACTIONS[link.kind][0]
-    known = {USERNAME: (account.name,), OPERATION: ("",)}
+    known = {USERNAME: (creator.name,), OPERATION: ("",)}
     target = None if action == LIST_BUCKET else link.key
     if target is None:
         known[PREFIX] = (link.key,)
-    bucket = catalog.bucket_by_id(link.bucket_id)
-    return not catalog.identity(account.id).permits(bucket, action, target, known.get)
+    return creator.permits(bucket, action, target, known.get)
 
 
 def valid_links(catalog: CatalogCache, now_ms: int) -> list[ShareLink]:
@@ -181,7 +191,8 @@ _Revoked = dict[str, int]
 
 
 def _documents(catalog: CatalogCache) -> dict[str, Any]:
-    return catalog.settings(_BASIC) | catalog.settings(_EXTENDED)
+    found = catalog.settings(_BASIC) | catalog.settings(_EXTENDED)
+    return {name: document for name, document in found.items() if not name.endswith(_MOVED)}
 
 
 def _rows(catalog: CatalogCache) -> list[Any]:
@@ -257,6 +268,9 @@ class ShareLinks:
         """Give links new keys. The caller checks that `Feature.MOVED_LINKS` may be stored."""
         async with self._lock:
             name = _MOVES + self._node
+            moves = self._with_moves(self._settings.get(name), keys, now_ms)
+            refused = {link_id: expires_ms for link_id, (_, _, expires_ms) in moves.items()}
+            await self._settings.set(self._basic + _MOVED, _document(_BASIC, [], refused))
             await self._settings.change(name, lambda old: self._with_moves(old, keys, now_ms))
 
     def _with_moves(self, document: Any, keys: Mapping[ShareLink, str], now_ms: int) -> Any:
@@ -297,6 +311,12 @@ class ShareLinks:
                     continue
                 if self._with_moves(document, {}, now_ms) is None:
                     await self._settings.set(name, None)
+            for name, document in self._catalog.settings(_BASIC).items():
+                is_others = _node_of(name) in present and _node_of(name) != self._node
+                if name.endswith(_MOVED) and not is_others:
+                    _, refused = self._current(document, now_ms)
+                    if not refused:
+                        await self._settings.set(name, None)
 
     async def _change(
         self,

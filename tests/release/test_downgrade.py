@@ -1,0 +1,157 @@
+"""The last release starts on what renames, limited rights, thumbnails, jobs and logins have stored.
+It reads every version, and gives nobody more."""
+
+import re
+from urllib.parse import urlsplit
+
+from tests.release.answers import send
+from tests.release.dataset import noise
+from tests.release.features import FeatureDataset
+from tests.release.nodes import ROOT, TreeNode
+from tests.release.released_code import shared_tree
+from tests.thumbnail_images import jpeg
+from tests.waiting import until
+from tests.web.console.visitor import new_member
+
+RELEASE = "cd694862"
+HOLD = """
+import asyncio
+from garage_lite.core.workers.folders.tasks import Transfer
+act = Transfer._act
+async def held(self, entry, is_repeat):
+    if entry.key == b"Half/b":
+        await asyncio.Event().wait()
+    await act(self, entry, is_repeat)
+Transfer._act = held
+"""
+"""Keeps the move of Half/ from finishing."""
+CONTENTS = [noise("first", 5000), noise("second", 5000)]
+
+
+class Family(FeatureDataset):
+    def __init__(self, node):
+        super().__init__(node)
+        self.write_catalog()
+        self._set_versioning("versioned", "Enabled")
+        self.id = self.bucket_id("versioned")
+        self.route = f"/api/objects/{self.id}"
+        self.ada = new_member(node, "ada", administrator=True)
+        self.ada.log_in("ada", remember="on")
+        new_member(node, "mia")
+        self.add_key("mia", account="mia")
+        self.add_key("limited", account="mia", permanentDelete=False)
+
+    def add_key(self, name, **fields):
+        key = self.admin("CreateKey", {"name": name, **fields})
+        self.credentials["keys"][name] = [key["accessKeyId"], key["secretAccessKey"]]
+        return key["accessKeyId"]
+
+    def put(self, key, content=b"secret"):
+        return self.call("PUT", f"/versioned/{key}", content).headers["x-amz-version-id"]
+
+    def give(self, folder, **fields):
+        grant = {"name": "mia", "bucketId": self.id, "access": "write", "exact": True}
+        self.admin("AllowBucketAccount", grant | {"folder": folder} | fields)
+
+    def link(self, key, kind):
+        fields = {"kind": kind, "seconds": 3600, "limitBytes": 10**6 * (kind == "upload")}
+        made = self.ada.ask("POST", f"{self.route}/links", fields | {"password": ""}, key=key)
+        return urlsplit(made["url"]).path
+
+    def rename(self, old, new):
+        fields = {"kind": "move", "keys": [old], "to": "", "name": new}
+        return self.ada.ask("POST", f"{self.route}/jobs", fields)["job"]
+
+    def status(self, method, path, **fields):
+        call = {"api": "s3", "method": method, "path": path, **fields}
+        return send(self.node, self.credentials, call, b"").status
+
+    def may_read(self, user, key):
+        return self.status("GET", f"/versioned/{key}", user=user) == 200
+
+    def may_remove(self, user, key):
+        query = {"versionId": self.put(key)}
+        return self.status("DELETE", f"/versioned/{key}", query=query, user=user) == 204
+
+    def versions(self):
+        """Return the listing of all versions, and their contents."""
+        listed = self.call("GET", "/versioned", query={"versions": ""}).body.decode()
+        rows = re.findall("<Version><Key>(.*?)</Key>.*?<VersionId>(.*?)</VersionId>", listed)
+        return [
+            (key, self.call("GET", f"/versioned/{key}", query={"versionId": id_}).body)
+            for key, id_ in rows
+        ]
+
+
+def store_everything(family):
+    """Return the paths of the renamed links, and of one that was not renamed."""
+    for key in ("Album/a.jpg", "Safe/a", "Half/a", "Half/b", "Other/a"):
+        for content in CONTENTS:
+            family.put(key, content)
+    photo = family.ada.ask("PUT", f"{family.route}/content", CONTENTS[0], key="Album/a.jpg")
+    size = {"content": photo["content"], "width": 4000, "height": 3000}
+    family.ada.ask("PUT", f"{family.route}/thumbnail", jpeg(), key="Album/a.jpg", **size)
+    family.give("Album/", permanentDelete=True)
+    family.give("Safe/", permanentDelete=False)
+    family.give("Half/", permanentDelete=False)
+    family.give("a*/", permanentDelete=True)
+    device = {"bucketId": family.id, "accessKeyId": family.add_key("device"), "prefix": "Other/"}
+    family.admin("AllowBucketKeyPrefix", device | {"write": True, "permanentDelete": False})
+    places = {"folder": "Album/", "upload": "Album/", "file": "Album/a.jpg"}
+    renamed = [family.link(key, kind) for kind, key in places.items()]
+    for old, new in (("Album/", "Trip"), ("Safe/", "Kept")):
+        assert family.ada.ended(family.rename(old, new))["state"] == "finished"
+    family.rename("Half/", "Whole")
+    until(lambda: [key for key, _ in family.versions()].count("Half/a") == 0)
+    family.put("Album/a.jpg", CONTENTS[-1])
+    for key in ("Album/private", "Safe/private", "ab/private"):
+        family.put(key)
+    return renamed, family.link("Other/", "folder")
+
+
+def check_limits(family):
+    for key in ("Album/private", "Safe/private", "ab/private", "Other/a"):
+        assert not family.may_read("mia", key)
+    assert family.may_read("mia", "Trip/a.jpg") and family.may_remove("mia", "Trip/new")
+    limits = {"mia": ("Kept/", "Half/", "Whole/"), "limited": ("Trip/",), "device": ("Other/",)}
+    for user, folders in limits.items():
+        assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
+
+
+def test_the_release_reads_everything_and_gives_no_more(tmp_path, tmp_path_factory):
+    node = TreeNode(tmp_path / "node", copies=1)
+    node.preamble = HOLD
+
+    def link_statuses():
+        return [family.status("GET", path, api="anonymous") for path in (*renamed, other)]
+
+    def restart(tree):
+        before = family.versions()
+        node.stop()
+        node.tree, node.preamble = tree, ""
+        node.start()
+        assert node.running_tree() == tree
+        return before
+
+    try:
+        node.start()
+        node.lay_out()
+        family = Family(node)
+        renamed, other = store_everything(family)
+        check_limits(family)
+        assert link_statuses() == [200] * 4
+
+        before = restart(shared_tree(RELEASE, tmp_path_factory))
+        assert len(before) > 14 and family.versions() == before
+        assert link_statuses() == [404, 404, 404, 200]
+        check_limits(family)
+        family.ada.log_in("ada")
+        (listed,) = family.ada.ask("GET", "/api/links", bucket=family.id)
+        family.ada.ask("DELETE", f"/api/links/{listed['id']}")
+
+        restart(ROOT)
+        assert link_statuses()[-1] == 404
+        until(lambda: family.may_read("mia", "Whole/b"), log=node.log_tail)
+        check_limits(family)
+    finally:
+        node.kill()
