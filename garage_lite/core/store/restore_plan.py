@@ -2,6 +2,10 @@
 
 The state of a key at a time is its newest version that was last modified at or before that time.
 Only versions that still exist are known, so a removed version is as if it had never been written.
+
+A restore undoes no rename. If a later rename has joined the versions of several files, the file
+that had the key's name at the time decides. If none had it, the one that kept its name longest
+does, since the others were renamed onto it.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.former_names import FormerName, digest_of, name_at
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
 from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion, writer_of
@@ -81,6 +86,11 @@ class HistoryReader:
         self._to_ms = to_ms
         self._key: bytes | None = None
         self._pending: VersionEntry | None = None
+        self._renamed: VersionEntry | None = None
+        """The state at the time of the best file so far that had another name then."""
+        self._until_ms = 0
+        """When that file gave up its name."""
+        self._last_name: str | None = None
 
     @property
     def is_within_key(self) -> bool:
@@ -93,15 +103,33 @@ class HistoryReader:
         for entry in entries:
             if entry.key != self._key:
                 if self._pending is not None:
-                    decided.append(KeyHistory(self._pending, None))
+                    decided.append(self._decide(None))
                 self._key, self._pending = entry.key, entry
             if self._pending is not None and entry.mtime_ms <= self._to_ms:
-                decided.append(KeyHistory(self._pending, entry))
-                self._pending = None
+                name = name_at(entry.attributes, self._to_ms)
+                if name is None or self._had_this_name(entry, name):
+                    decided.append(self._decide(entry))
         if is_last and self._pending is not None:
-            decided.append(KeyHistory(self._pending, None))
-            self._pending = None
+            decided.append(self._decide(None))
         return decided
+
+    def _had_this_name(self, entry: VersionEntry, name: FormerName) -> bool:
+        """Consider a version that has been renamed since the time."""
+        last, self._last_name = self._last_name, name.digest
+        if last is not None and (last == name.digest or "" in (last, name.digest)):
+            return False  # It may be an older version of the same file.
+        if name.digest == digest_of(entry.key):
+            return True
+        if not entry.is_marker and name.until_ms > self._until_ms:
+            self._renamed, self._until_ms = entry, name.until_ms
+        return False
+
+    def _decide(self, own: VersionEntry | None) -> KeyHistory:
+        assert self._pending is not None
+        then = own if own is not None and not own.is_marker else self._renamed or own
+        history = KeyHistory(self._pending, then)
+        self._pending, self._renamed, self._until_ms, self._last_name = None, None, 0, None
+        return history
 
 
 def action_for(history: KeyHistory) -> RestoreAction:

@@ -21,6 +21,7 @@ from garage_lite.core.errors import (
     ObjectLocked,
 )
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import writer_of
@@ -32,6 +33,7 @@ from garage_lite.core.store.purge_plan import PurgeScope, check_purge_versioning
 from garage_lite.core.store.restore_plan import (
     CLOCK_WARNING,
     RestorePoint,
+    RestoreWarning,
     may_be_later,
     warnings_for,
 )
@@ -54,6 +56,11 @@ _FUTURE: Final = (
 _UNKNOWN_KEY: Final = (
     "No access key has that id, and no version in the bucket was written with it. Give the whole"
     " id, not a name or the start of an id."
+)
+_RENAMED: Final = RestoreWarning(
+    "rename",
+    "In that period, files were renamed to the names of other files. A purge does not undo that. To"
+    " make the earlier files current again, also restore the bucket to that time.",
 )
 
 
@@ -165,6 +172,9 @@ class PurgeJob(BucketJob):
 
     def _note_earlier_writes(self, entries: Sequence[VersionEntry]) -> None:
         for entry in entries:
+            joined_ms = entry.attributes.get(NONCURRENT_SINCE)
+            if joined_ms and self.scope.covers_time(joined_ms) and _RENAMED not in self.warnings:
+                self.warnings.append(_RENAMED)
             if self.scope.covers_writer(writer_of(entry.attributes)):
                 self._is_key_known = True
                 if may_be_later(entry, self.scope.after_ms) and CLOCK_WARNING not in self.warnings:

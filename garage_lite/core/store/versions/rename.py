@@ -34,6 +34,7 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.compatibility import check_addressable
+from garage_lite.core.model.former_names import with_former_name
 from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.object_lock.retention import NO_LOCK, lock_of
@@ -309,7 +310,9 @@ class _Rename:
     ) -> ObjectVersion:
         """Store a copy. Raises _Changed if the version has been removed."""
         bucket, key = self._request.bucket, self._request.target
-        copy = plan.copy_of(version, stamp, supersedes, self._now_us())
+        now_ms = self._storage.clock.now_ms()
+        names = with_former_name(version.attributes, self._request.source, now_ms)
+        copy = plan.copy_of(version, stamp, supersedes, names, self._now_us())
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)
             copy = await storing.store()

@@ -25,6 +25,7 @@ from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import Conflict
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.former_names import FORMER_NAMES
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE, rules_for
 from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, RETENTION
 from garage_lite.core.model.objects import (
@@ -43,7 +44,7 @@ TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES
 _FIRST_POSITION: Final = b"\xff" * _POSITION_BYTES
 BOTTOM: Final = VersionTimestamp(0, 0, VersionId(b"\xff" * VERSION_ID_BYTES))
 """The timestamp below which the first history is put that goes below all other versions."""
-_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, THUMBNAIL)
+_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, FORMER_NAMES, THUMBNAIL)
 """Attributes that are true only under the old name. A copy gets a thumbnail of its own."""
 
 
@@ -149,7 +150,11 @@ def is_same_place(one: VersionTimestamp, other: VersionTimestamp) -> bool:
 
 
 def copy_of(
-    version: ObjectVersion, stamp: VersionTimestamp, supersedes: Supersedes, now_us: int
+    version: ObjectVersion,
+    stamp: VersionTimestamp,
+    supersedes: Supersedes,
+    former_names: list[list[Any]],
+    now_us: int,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
 
@@ -160,6 +165,7 @@ def copy_of(
         for name, entry in version.attributes.entries.items()
         if name not in _NOT_CARRIED
     }
+    entries[FORMER_NAMES] = Lww(now_us, former_names)
     return ObjectVersion(
         stamp,
         VersionKind.BLOCKS if version.kind is VersionKind.MULTIPART else version.kind,

@@ -1,0 +1,42 @@
+"""Records under which names a renamed version has been, so that a restore can tell which of the
+versions of a key had that name at an earlier time. Pure."""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.crdt import LwwMap
+
+FORMER_NAMES: Final = "names"
+"""The attribute that holds the fields of each `FormerName`, oldest first."""
+NAMES_MAX: Final = 4
+"""Beyond this number, a version forgets the earlier name that it had for the shortest time."""
+
+
+class FormerName(NamedTuple):
+    digest: str
+    """Empty if the name is forgotten."""
+    since_ms: int
+    until_ms: int
+
+
+def digest_of(key: bytes) -> str:
+    return blake2b(key, digest_size=6).hexdigest()
+
+
+def with_former_name(attributes: LwwMap[Any], key: bytes, now_ms: int) -> list[list[Any]]:
+    """Return the attribute's value for a version that gives up the name `key` now."""
+    names = [FormerName(*each) for each in attributes.get(FORMER_NAMES) or ()]
+    since_ms = names[-1].until_ms if names else 0
+    if len(names) >= NAMES_MAX:
+        names.remove(min(names, key=lambda name: name.until_ms - name.since_ms))
+    return [list(name) for name in [*names, (digest_of(key), since_ms, max(now_ms, since_ms))]]
+
+
+def name_at(attributes: LwwMap[Any], at_ms: int) -> FormerName | None:
+    """Return the name that a version had at that time, or None if it has not been renamed since."""
+    for each in attributes.get(FORMER_NAMES) or ():
+        if at_ms < (name := FormerName(*each)).until_ms:
+            return name if name.since_ms <= at_ms else FormerName("", 0, name.since_ms)
+    return None
