@@ -219,6 +219,8 @@ class Calendar:
 NONCURRENT_SINCE: Final = "noncurrent"
 """The attribute that holds the time at which a rename put versions with earlier dates above a
 version. It has not been noncurrent for longer than that."""
+_EXCEPTIONS: Final = {"tags", "larger_than", "smaller_than", "newer_noncurrent"}
+"""The fields with which a rule spares some noncurrent versions."""
 
 
 class Expiry(NamedTuple):
@@ -264,6 +266,12 @@ def rules_for(document: LifecycleDocument | None, key: bytes) -> list[LifecycleR
         return []
     text = key.decode("utf-8", "replace")
     return [rule for rule in document["rules"] if _matches_key(rule, text)]
+
+
+def noncurrent_days(document: LifecycleDocument | None, prefix: bytes) -> int | None:
+    """Return after how many days every noncurrent version below a prefix is due, if ever."""
+    rules = (rule for rule in rules_for(document, prefix) if not _EXCEPTIONS & rule.keys())
+    return min(filter(None, (rule.get("noncurrent_days") for rule in rules)), default=None)
 
 
 def expiry(

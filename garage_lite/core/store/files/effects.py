@@ -23,15 +23,20 @@ from garage_lite.core.model.access.settings import ANONYMOUS_ID, Block, blocks, 
 from garage_lite.core.model.access.variables import USERNAME
 from garage_lite.core.model.access.wildcard import literal_start
 from garage_lite.core.model.accounts import Account
-from garage_lite.core.model.buckets import Bucket, Permission
-from garage_lite.core.store.files.following import Fate, Plan, Sharing
+from garage_lite.core.model.buckets import Bucket, Permission, Versioning
+from garage_lite.core.model.lifecycle import noncurrent_days
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
+from garage_lite.core.store.files.following import Fate, Follower, Plan, Sharing
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.selection import Selection, parent_of
-from garage_lite.core.store.share_links import LinkKind, ShareLink, bucket_links
+from garage_lite.core.store.share_links import LinkKind, ShareLink, bucket_links, may_share
 
 SAMPLES_MAX: Final = 64
+_LATEST: Final = 1 << 62
+"""The timestamp of a change that is only tried out."""
 _PERMISSIONS: Final = {GET_OBJECT: Permission.READ, PUT_OBJECT: Permission.WRITE}
+_GET_VERSION: Final = "s3:GetObjectVersion"
 
 _May = Callable[[Bucket, str, str], bool]
 """Decides an action on a key."""
@@ -59,6 +64,15 @@ class Effects:
     """Whether there were more places to compare than samples."""
 
 
+class LeftBehind(NamedTuple):
+    """The versions that a move leaves under the old names."""
+
+    readers: list[Party]
+    """Who can read them after the move."""
+    days: int | None
+    """After how many days lifecycle rules remove all of them, if that is certain."""
+
+
 def party_of(holder: Account | ShareLink) -> Party:
     if isinstance(holder, Account):
         return Party("account", holder.name, holder.id)
@@ -75,7 +89,7 @@ def _of_identity(identity: Identity, bucket: Bucket, action: str, key: str) -> b
 
 
 def _of_key(key_id: str, bucket: Bucket, action: str, key: str) -> bool:
-    granted = _PERMISSIONS[action] in bucket.permissions_of(key_id)
+    granted = _PERMISSIONS.get(action, Permission.READ) in bucket.permissions_of(key_id)
     return permits(bucket, action, key_id, key, _facts(key_id), granted=granted)
 
 
@@ -120,11 +134,50 @@ class Comparison:
         for each, fate in self._fates.items():
             if self._plan is not None and each in self._plan.doubts:
                 continue  # The plan names it, with the reason.
-            named = found.follows if fate is Fate.FOLLOWS else found.loses
-            if (party := party_of(each.holder)) not in named:
+            worked, works = True, fate is Fate.FOLLOWS
+            if works and isinstance(each.holder, ShareLink):
+                worked, works = await self._link_works(each.holder, each)
+            named = (found.follows if worked else found.gains) if works else found.loses
+            if (worked or works) and (party := party_of(each.holder)) not in named:
                 named.append(party)
         found.mentions = self._mentions()
         return found
+
+    async def left_behind(self) -> LeftBehind | None:
+        """For a move that takes no history along. Return None if the bucket keeps none."""
+        source = self._source
+        if source.versioning.value == Versioning.OFF:
+            return None
+        places = list(dict.fromkeys(self._places()))[:SAMPLES_MAX]
+        keys = [(await self._sample(place) or [place.decode()])[0] for place in places]
+        readers = []
+        for party, _, after in self._parties():
+            await asyncio.sleep(0)
+            if party.kind != "link" and any(after(source, _GET_VERSION, key) for key in keys):
+                readers.append(party)
+        days = [noncurrent_days(source.lifecycle.value, one.source) for one in self._chosen.items]
+        is_certain = all(days) and not may_hold_locks(source)
+        return LeftBehind(readers, max(filter(None, days)) if is_certain else None)
+
+    async def _link_works(self, link: ShareLink, follower: Follower) -> tuple[bool, bool]:
+        """Return whether a link that takes the new name works before and after that."""
+        await asyncio.sleep(0)
+        bucket, creator = self._source, self._catalog.account(link.account)
+        if link.account and not (creator and creator.is_active):
+            return False, False
+        action = PUT_OBJECT if link.kind == LinkKind.UPLOAD else GET_OBJECT
+        # Only a policy can refuse a link for some of its files.
+        sample = policy_of(bucket) and await self._sample(follower.old.encode())
+        old, new = sample or (follower.old, follower.new)
+
+        def works(name: str, key: str, account: Account | None) -> bool:
+            return permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=True) and (
+                account is None
+                or may_share(Identity(None, account), bucket, link._replace(key=name))
+            )
+
+        followed = creator and self._followed(creator)
+        return works(follower.old, old, creator), works(follower.new, new, followed)
 
     def _places(self) -> Iterator[bytes]:
         """Yield the selected files and folders whose rights may differ from each other."""
@@ -177,6 +230,8 @@ class Comparison:
         for each, fate in self._fates.items():
             if fate is Fate.FOLLOWS and each.holder.id == account.id:
                 account = account.with_moved_grant(self._source.id, each.old, each.new, keep=False)
+            elif fate is Fate.ENDS and each.holder.id == account.id:
+                account = account.with_level(self._source.id, each.old, None, _LATEST)
         return account
 
     def _of_key_with_policy(self, key_id: str, bucket: Bucket, action: str, key: str) -> bool:

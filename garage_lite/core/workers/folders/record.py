@@ -169,6 +169,8 @@ class Record:
     """See `Plan.pack`."""
     access: list[list[str]] = field(default_factory=list)
     """The fate and the `Party` of some grants and links that did not follow."""
+    left_behind: list[Any] | None = None
+    """The fields of `LeftBehind`, if versions have stayed under the old names."""
     stop: Stop | None = None
     message: str = ""
     was_interrupted: bool = False

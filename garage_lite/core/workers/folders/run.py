@@ -28,7 +28,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.model.access.actions import DELETE_OBJECT, GET_OBJECT, PUT_OBJECT
-from garage_lite.core.store.files.effects import Party, party_of
+from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
 from garage_lite.core.store.files.following import Fate, Following, Plan
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
@@ -123,6 +123,17 @@ class Run:
 
         member = "" if rights.is_administrator else self.record.owner
         return await self._following(member).plan(self._request.access, may_share)
+
+    async def left_behind(self, plan: Plan) -> LeftBehind | None:
+        """Say what becomes of the versions that a checked move does not take along, if any."""
+        request = self._request
+        if request.kind is not Kind.MOVE or not (
+            request.source != request.target or self.record.cost.without_history
+        ):
+            return None
+        buckets = self.task.files.bucket, self.task.target.bucket
+        comparison = Comparison(self._services.sharing, *buckets, request.chosen, plan)
+        return await comparison.left_behind()
 
     async def preview(self, duration_us: int) -> bool:
         """Check files for about this long, and return whether that was all. Raises Unavailable."""
@@ -354,6 +365,10 @@ class Run:
         others = ((each, fate) for each, fate in outcomes.items() if fate is not Fate.FOLLOWS)
         named = dict.fromkeys((fate, *party_of(each.holder)) for each, fate in others)
         record.access = [list(each) for each in named][:NAMED_MAX]
+        if record.done.keys or record.was_interrupted:
+            with suppress(NoSuchBucket):
+                left = await self._step(partial(self.left_behind, Plan()))
+                record.left_behind = [left.readers, left.days] if left else None
 
     async def _step(self, step: Callable[[], Awaitable[T]]) -> T:
         """Take a step in the job's turn, and repeat it while its error is transient."""

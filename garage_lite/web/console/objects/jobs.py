@@ -19,6 +19,7 @@ A request has `kind`, and either `keys` or `everything`: {folder, search, except
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -242,6 +243,7 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
             "merges": plan.is_merge and not asked.chosen.is_contents,
             "overQuota": run.record.stop is Stop.QUOTA,
             "versionsStay": run.record.cost.without_history,
+            "leftBehind": left_json(ctx, await run.left_behind(plan)),
             "doubts": {doubt: _parties(ctx, parties) for doubt, parties in doubts.items()},
             "mayDecide": plan.may_decide,
             "mentions": [
@@ -263,6 +265,14 @@ def _parties(ctx: RequestContext, parties: list[Party]) -> list[dict[str, Any]]:
         else:
             counts[kind] = counts.get(kind, 0) + 1
     return named + [{"kind": kind, "count": count} for kind, count in counts.items()]
+
+
+def left_json(ctx: RequestContext, left: Sequence[Any] | None) -> dict[str, Any] | None:
+    """`left` has the fields of `LeftBehind`."""
+    if left is None:
+        return None
+    readers, days = left
+    return {"readers": _parties(ctx, [Party(*each) for each in readers]), "days": days}
 
 
 def _problems(tally: Tally) -> dict[str, Any]:
@@ -310,6 +320,7 @@ def _job_json(ctx: RequestContext, jobs: FolderJobs, record: Record) -> dict[str
         "totalBytes": max(record.total.size, record.done.size),
         "wasInterrupted": record.was_interrupted,
         "access": access_json(ctx, record),
+        "leftBehind": left_json(ctx, record.left_behind),
     }
 
 

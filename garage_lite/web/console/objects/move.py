@@ -20,6 +20,7 @@ from garage_lite.web.console.objects.jobs import (
     access_choice,
     access_json,
     folder_jobs,
+    left_json,
     started,
 )
 from garage_lite.web.console.objects.request import (
@@ -75,6 +76,7 @@ async def _handle(ctx: RequestContext, kind: Kind) -> web.StreamResponse:
         "problems": [each._asdict() for each in problems],
         "stopped": is_stopped or error is not None,
         "access": access_json(ctx, record),
+        "leftBehind": left_json(ctx, record.left_behind),
     }
     await jobs.dismiss(record)
     return as_json(shown)

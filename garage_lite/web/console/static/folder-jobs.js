@@ -12,7 +12,8 @@ export const inDialogs = new Set();
 export const isActive = (job) => job.state === "running";
 
 /** Whether the job did all that was asked, and there is nothing to report. */
-export const isClean = (job) => job.state === "finished" && !job.failed && !job.access.length;
+export const isClean = (job) =>
+  job.state === "finished" && !job.failed && !job.access.length && !job.leftBehind?.readers.length;
 
 /** Return what a job would do. Throws if it can't start at all. */
 export async function previewJob(bucket, fields) {

@@ -45,6 +45,20 @@ export const Problems = ({ reasons, problems }) =>
     <p class="soft">${problemText(examples[0])}</p></div></li>`;
   })}</ul>`;
 
+/** Who can still read the versions that a move leaves behind, and until when. */
+export function LeftBehind({ leftBehind }) {
+  if (!leftBehind) return null;
+  const { readers, days } = leftBehind;
+  const sentences = [
+    t("folders.left"),
+    readers.length > 0 && t("folders.left_readers", { names: partiesText(readers) }),
+    t("folders.left_later"),
+    days ? t("folders.left_days", { n: days }) : t("folders.left_always"),
+    t("folders.left_remove"),
+  ];
+  return html`<${Notice} kind="warn">${sentences.filter(Boolean).join(" ")}<//>`;
+}
+
 function progressOf(job) {
   const { phase, files, totalFiles, totalBytes, waiting } = job;
   const warning = waiting && t("folders.waiting", { why: waiting });
@@ -67,7 +81,8 @@ function Report({ job }) {
     ${job.stop && html`<${Notice} kind="warn">${t(`folders.stop_${job.stop}`, { message: job.message })}<//>`}
     ${job.failed > 0 && !isRefused && html`<${Notice} kind="warn">${failed}<//>`}
     ${job.failed > 0 && html`<${Problems} ...${job} />`}
-    ${fates.map((fate) => html`<p key=${fate}>${t(`folders.access_${fate}`, { names: named(fate) })}</p>`)}`;
+    ${fates.map((fate) => html`<p key=${fate}>${t(`folders.access_${fate}`, { names: named(fate) })}</p>`)}
+    <${LeftBehind} ...${job} />`;
 }
 
 /** `close()` leaves an active job running. */

@@ -1,5 +1,5 @@
 // What the node says about a move or copy before it starts: obstacles, and changes of access.
-import { partiesText, Problems } from "../../../parts/folder-job.js";
+import { LeftBehind, partiesText, Problems } from "../../../parts/folder-job.js";
 import { Notice } from "../../../parts/status.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
@@ -10,6 +10,7 @@ const hasDoubts = (found) => Object.keys(found.doubts).length > 0;
 export const needsConsent = (found) =>
   found.failed > 0 ||
   found.merges ||
+  found.leftBehind?.readers.length > 0 ||
   found.versionsStay > 0 ||
   found.partlyCompared ||
   isBlocked(found) ||
@@ -59,6 +60,7 @@ function Doubts({ doubts, mayDecide }) {
 
 export function MovePreview({ found, verb }) {
   const { failed, versionsStay } = found;
+  const loses = found.leftBehind?.readers.length ? "folders.loses_there" : "folders.loses";
   return html`
     ${found.overQuota && html`<${Notice} kind="bad">${t("folders.over_quota")}<//>`}
     ${
@@ -67,7 +69,8 @@ export function MovePreview({ found, verb }) {
     }
     ${found.merges && html`<${Notice} kind="warn">${t("folders.merges")}<//>`}
     <${Named} text="folders.gains" parties=${found.gains} />
-    <${Named} text="folders.loses" parties=${found.loses} />
+    <${Named} text=${loses} parties=${found.loses} />
+    <${LeftBehind} ...${found} />
     <${Named} text="folders.access_stays" parties=${found.stays} />
     <${Named} text="folders.follows" parties=${found.follows} kind="" />
     <${Doubts} ...${found} />

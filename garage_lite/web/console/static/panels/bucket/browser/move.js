@@ -104,7 +104,7 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
         html`<label class="check"><input type="checkbox" name="replace" />${t("browser.replace")}</label>`
       }
       ${everything?.search && html`<p class="hint">${t("folders.keep_paths")}</p>`}
-      ${leavesVersions && html`<p class="hint">${t("folders.versions_behind")}</p>`}
+      ${leavesVersions && !found && html`<p class="hint">${t("folders.versions_behind")}</p>`}
       ${found && html`<${MovePreview} found=${found} verb=${kind} />`}
       <${ErrorNotice} error=${error} />
       <div class="actions" ref=${actions}><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
