@@ -129,6 +129,9 @@ class QuotaExceeded(Forbidden):
 class AccountQuotaExceeded(QuotaExceeded):
     """The account's quota would be exceeded."""
 
+    advice = ""
+    """The end of the message, which says how to get room."""
+
 
 class Conflict(CallerError):
     """The request conflicts with the current state."""

@@ -6,15 +6,17 @@ content. A small amount of metadata is free, which lets a bucket be filled to th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import add, sub
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccountQuotaExceeded, QuotaExceeded
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.accounts import CREATOR
-from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.k2v import Item
+from garage_lite.core.model.lifecycle import noncurrent_days
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, thumbnail_of
 from garage_lite.core.model.rowkeys import TABLE_AT, TIMESTAMP_BYTES, Table, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
@@ -191,7 +193,7 @@ def check_growth(bucket: Bucket, usage: Usage, growth: Growth, others: Growth = 
     if size_max is not None and (in_use := _size_excess(size_max, usage, growth, others)):
         raise _exceeded(
             f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}.",
-            in_use,
+            " ".join([in_use, *_on_deleting(bucket)]),
         )
     if objects_max is not None and growth.entries > 0:
         uploads = usage.uploads + others.entries
@@ -206,12 +208,43 @@ def check_growth(bucket: Bucket, usage: Usage, growth: Growth, others: Growth = 
             )
 
 
-def check_total(size_max: int, usage: Usage, growth: Growth, others: Growth) -> None:
+def check_total(
+    size_max: int,
+    advise: Callable[[], str],
+    usage: Usage,
+    growth: Growth,
+    others: Growth,
+) -> None:
     """Like `check_growth`, for the sum of the buckets that an account has created."""
     if in_use := _size_excess(size_max, usage, growth, others):
         quota = f"This write would exceed the account's quota of {format_count(size_max, 'byte')}."
-        remedy = "Delete some of them, or ask the administrator for more space."
-        raise AccountQuotaExceeded(" ".join([quota, in_use, remedy]))
+        error = AccountQuotaExceeded(" ".join([quota, in_use, advice := advise()]))
+        error.advice = advice
+        raise error
+
+
+def account_advice(bucket: Bucket, *, may_remove_versions: bool) -> str:
+    """Say how an account that has used up its quota gets room in one of its buckets."""
+    if not (kept := _on_deleting(bucket)):
+        return "Delete some files, or ask the administrator for more space."
+    if may_remove_versions:
+        remedy = (
+            "Delete some versions permanently in the console, or ask the administrator for more"
+            " space."
+        )
+    else:
+        remedy = "To get room now, ask the administrator to remove old versions or for more space."
+    return " ".join([*kept, remedy])
+
+
+def _on_deleting(bucket: Bucket) -> list[str]:
+    """Return a sentence on how long a deleted file takes space, if it does."""
+    if bucket.versioning.value == Versioning.OFF:
+        return []
+    days = None if may_hold_locks(bucket) else noncurrent_days(bucket.lifecycle.value, b"")
+    if days is None:
+        return ["Deleted files and old versions count until they are deleted permanently."]
+    return [f"Deleted files and old versions still count for {format_count(days, 'day')}."]
 
 
 def _size_excess(size_max: int, usage: Usage, growth: Growth, others: Growth) -> str | None:

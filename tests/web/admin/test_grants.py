@@ -5,7 +5,12 @@ from functools import partial
 
 import pytest
 
-from garage_lite.core.errors import InvalidArgument, NotAllowedHere, Unavailable
+from garage_lite.core.errors import (
+    AccountQuotaExceeded,
+    InvalidArgument,
+    NotAllowedHere,
+    Unavailable,
+)
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.model.lifecycle import KEPT_DAYS
 from garage_lite.core.store.files import folder_names
@@ -180,6 +185,21 @@ async def test_a_person_and_their_space_are_made_together_or_not_at_all(family):
     assert len(await space.versions()) == 2
     with pytest.raises(Exception, match="quota"):
         await space.put(b"b", b"123")
+
+
+@pytest.mark.parametrize(
+    ("may_remove", "remedy"),
+    [(False, "To get room now, ask the administrator"), (True, "Delete some versions permanently")],
+)
+async def test_a_full_space_says_what_its_owner_can_do(family, may_remove, remedy):
+    fields = {"globalAlias": "bobs", "permanentDelete": may_remove}
+    made = await family.do("CreateAccount", {"name": "bob", "quota": 5, "space": fields})
+    space = Versioned(family.lone, made["grants"][0]["bucketId"])
+    with pytest.raises(AccountQuotaExceeded) as refused:
+        await space.put(b"a", b"123456")
+    advice = refused.value.advice
+    assert advice.startswith(f"Deleted files and old versions still count for 30 days. {remedy}")
+    assert refused.value.message.endswith(advice)
 
 
 async def test_a_space_that_loses_its_host_name_leaves_no_account(family, monkeypatch):

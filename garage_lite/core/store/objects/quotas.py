@@ -18,13 +18,15 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import QuotaExceeded, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.model.accounts import CREATOR, row_name
+from garage_lite.core.model.access.actions import DELETE_VERSION
+from garage_lite.core.model.accounts import CREATOR, Account, row_name
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.model.quotas import (
     Growth,
     Usage,
+    account_advice,
     check_growth,
     check_total,
     has_quotas,
@@ -156,7 +158,8 @@ class Quotas:
         account = account_row(view, row_name(account_id))
         if account is not None and account.id == account_id and account.quota is not None:
             buckets = created_buckets(view, account)
-            yield _Limit(account_id, buckets, account.quota, partial(check_total, account.quota))
+            check = partial(check_total, account.quota, partial(_advice, account, bucket))
+            yield _Limit(account_id, buckets, account.quota, check)
 
     @contextmanager
     def _share(self, limit: _Limit) -> Iterator[_Share]:
@@ -278,3 +281,12 @@ class _MeteredBody:
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         return self._body.finish(size, digests)
+
+
+def _advice(account: Account, bucket: Bucket) -> str:
+    from garage_lite.core.model.access.identity import Identity  # Most nodes never need it.
+
+    may = account.is_admin or Identity(None, account).permits(
+        bucket, DELETE_VERSION, "", lambda name: None
+    )
+    return account_advice(bucket, may_remove_versions=may)

@@ -10,7 +10,13 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import CallerError, KeyTooLong, NoSuchBucket, Unavailable
+from garage_lite.core.errors import (
+    AccountQuotaExceeded,
+    CallerError,
+    KeyTooLong,
+    NoSuchBucket,
+    Unavailable,
+)
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
@@ -38,9 +44,10 @@ def object_handler(handler: Handler) -> Handler:
             response = await handler(ctx)
         except (CallerError, Unavailable, S3Error) as error:
             s3_error = as_s3_error(error)
-            response = as_json(
-                AdminError(s3_error.code, s3_error.message).as_json(), s3_error.status
-            )
+            shown = AdminError(s3_error.code, s3_error.message).as_json()
+            if isinstance(error, AccountQuotaExceeded):
+                shown |= {"cause": "account_quota", "advice": error.advice}
+            response = as_json(shown, s3_error.status)
             response.headers.update(error_headers(s3_error))
         finally:
             counts.received_bytes += ctx.request.content.total_bytes

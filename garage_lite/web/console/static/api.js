@@ -16,7 +16,7 @@ export class ApiError extends Error {
 
   get text() {
     if (this.coded?.messageCode) return serverText(this.message, this.coded);
-    if (hasText(`error.${this.coded?.cause}`)) return t(`error.${this.coded.cause}`);
+    if (hasText(`error.${this.coded?.cause}`)) return t(`error.${this.coded.cause}`, { advice: serverText(this.coded.advice ?? "") });
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : serverText(this.message);
