@@ -4,15 +4,28 @@ import pytest
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.model import former_names
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.workers import bucket_restore
 from tests.core.store.versions.histories import Histories
-from tests.web.admin.test_bucket_purge import bucket
-
-__all__ = ["bucket"]
+from tests.web.admin.versioned_bucket import Versioned
 
 medium = pytest.mark.tier("medium")
 AROUND = "doc>a a>b b>c c>d d>e e>doc"
+
+
+@pytest.fixture
+async def bucket(lone):
+    made = Versioned(lone, await lone.bucket())
+    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
+    return made
+
+
+async def purge_warnings(bucket, after):
+    job = await bucket.do(
+        "PurgeBucketWrites", {"bucketId": bucket.hex, "after": after, "allKeys": True}
+    )
+    return [each["code"] for each in (await bucket.ended(job, "ListBucketPurges"))["warnings"]]
 
 
 async def play(bucket, steps):
@@ -84,10 +97,9 @@ async def test_a_purge_keeps_a_renamed_file_and_says_that_a_restore_is_needed(bu
     await play(bucket, "doc=good junk=junk")
     then = bucket.moment()
     await play(bucket, "-doc junk>doc")
-    assert (await bucket.preview(bucket.moment()))["warnings"] == []
+    assert await purge_warnings(bucket, bucket.moment()) == []
     assert not await undelete(bucket.listing, bucket.lone.objects, bucket.row, b"doc")
-    purge = await bucket.purge(then, allKeys=True)
-    assert [each["code"] for each in purge["warnings"]] == ["rename"]
+    assert await purge_warnings(bucket, then) == ["rename"]
     assert await files(bucket) == "doc=junk"
     await bucket.restore(then)
     assert await files(bucket) == "doc=good"
