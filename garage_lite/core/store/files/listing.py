@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Final
 
+from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.store.files.folder_names import FolderNames
 from garage_lite.core.store.files.rights import not_yours
@@ -76,6 +78,17 @@ class Listings(Scope):
         does. A page can be empty although it has a `next`. Raises AccessDenied."""
         scope = self.rights.listable(folder)
         return await shown_page(self.store.listing, self.bucket.id, scope, start, limit)
+
+    async def shows_folder(self, folder: bytes) -> bool:
+        """Return whether a folder has any key whose name may be listed."""
+        mark: ListMarker | None = START
+        with suppress(AccessDenied):
+            while mark is not None:
+                page = await self.list_shown(folder, mark, PAGE_ENTRIES)
+                if page.entries:
+                    return True
+                mark = page.next
+        return False
 
     def require_walk(self, folder: bytes) -> None:
         """Raise AccessDenied unless the folder itself may be listed with its subfolders."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -92,6 +92,18 @@ class Selection:
     def target_of(self, key: bytes) -> bytes | None:
         item = self.item_of(key)
         return None if item is None else item.target + key[len(item.source) :]
+
+    def apart_from_target(self) -> tuple[Selection, bytes | None]:
+        """Leave a destination below the selected contents out, so that nothing moves twice.
+
+        Also returns the outermost selected folder that is or contains the destination. If that
+        folder exists, it would go into itself.
+        """
+        source, target = self.items[0]
+        if not self.is_contents or target == source or not target.startswith(source):
+            return self, None
+        around = next(filter(self.item_of, paths_to(target)), None)
+        return replace(self, excluded=self.excluded | {around or target}), around
 
     def refusal(self, *, is_same_bucket: bool) -> str | None:
         """Return why the items can't be moved or copied at all, if there is such a reason."""

@@ -138,8 +138,6 @@ async def _transferred(
     if name is not None and (folder is not None or len(keys) > 1 or b"/" in name):
         raise _invalid(ctx, "name")
     if folder is not None:
-        if search.strip() and is_same_bucket and to != folder and to.startswith(folder):
-            keys.append(to)  # What the search finds there has arrived already.
         return Selection.of_contents(folder, search, keys, to)
     chosen = Selection.of_keys(keys, to, name and name + b"/" * keys[0].endswith(b"/"))
     names, items = target.folder_names(), []
@@ -170,7 +168,17 @@ async def _request(ctx: RequestContext) -> Request:
     target = await files_in(ctx, str(fields["bucket"])) if "bucket" in fields else files
     chosen = await _transferred(ctx, fields, target, is_same_bucket=target.bucket.id == source)
     replace, skip = (fields.get(name) is True for name in ("replace", "skip"))
-    return asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
+    whole = asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
+    return await _apart_from_target(ctx, files, whole) if whole.target == source else whole
+
+
+async def _apart_from_target(ctx: RequestContext, files: Files, asked: Request) -> Request:
+    """A request for a folder that would go into itself stays as it is, and is then refused."""
+    chosen, around = asked.chosen.apart_from_target()
+    apart = asked._replace(chosen=chosen)
+    if around is None or (await folder_jobs(ctx)).repeated(apart):
+        return apart
+    return asked if await files.shows_folder(around) else apart
 
 
 def _refusal(ctx: RequestContext, asked: Request) -> str | None:

@@ -79,7 +79,7 @@ def test_a_bad_request_is_refused_and_changes_nothing(node):
     move = {"kind": "move", "keys": ["a/"], "to": "b/"}
     for change in (
         *({"kind": kind} for kind in (None, "erase", [])),
-        *({"keys": keys} for keys in ([], "a/", [""], [1], ["\ud800"], ["k"] * 1001)),
+        *({"keys": keys} for keys in ([], "a/", [""], [1], ["\ud800"], ["k"] * 5001)),
         *({"to": to} for to in (None, "b", "", "a/b/")),
         *({"name": name} for name in ("", "x/y", 1)),
         {"access": "both"},
@@ -109,3 +109,33 @@ def test_a_job_goes_on_after_a_kill_without_a_visit(node):
     assert admin.ask("GET", at)["folders"] == ["New/", "a/"]
     counted = admin.ask("POST", f"{at}/jobs/preview", {"kind": "delete", "keys": ["New/"]})
     assert counted["files"] == 300 or not counted["complete"]
+
+
+def test_everything_in_a_folder_goes_into_a_subfolder_that_is_not_selected(node):
+    keys = ("f/cat1", "f/cats/2", "f/dog", "f/old/cat3")
+    admin, bucket, at = bucket_with(node, "inward", *keys)
+    writer = member(node, "wim", bucket, "f/", "write")
+
+    def asked(kind, to, **everything):
+        return {"kind": kind, "everything": {"folder": "f/", **everything}, "to": to}
+
+    def run(*arguments, **everything):
+        request = asked(*arguments, **everything)
+        job = writer.ended(writer.ask("POST", f"{at}/jobs", request)["job"])
+        assert (job["state"], job["failed"]) == ("finished", 0)
+        return job["files"]
+
+    for request in (
+        asked("move", "f/old/"),
+        asked("copy", "f/old/new/"),
+        asked("move", "f/cats/new/", search="cat"),
+    ):
+        assert "into itself" in writer.ask("POST", f"{at}/jobs/preview", request)["refusal"]
+        assert writer.call("POST", f"{at}/jobs", request).status == 400
+    assert run("copy", "f/old/", search="dog") == 1
+    assert run("copy", "f/old/dogs/", search="dog", **{"except": ["f/old/dog"]}) == 1
+    assert run("move", "f/Été/2024/") == 6
+    found = admin.ask("GET", f"{at}/sorted", search="/")["entries"]
+    names = {each["key"] for each in found if not each["key"].endswith("/")}
+    moved = ("cat1", "cats/2", "dog", "old/cat3", "old/dog", "old/dogs/dog")
+    assert names == {f"f/Été/2024/{name}" for name in moved}
