@@ -1,11 +1,12 @@
 // The page of one bucket: its name, its usage and its tabs.
 import { read, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { QueryResult, Spinner } from "../../parts/status.js";
+import { Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
+import { loadStyle } from "../../photos/dom.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
-import { seesVersions } from "../../user.js";
+import { seesVersions, user } from "../../user.js";
 import { html, useEffect, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 import { PublicWriteWarning } from "./policy.js";
@@ -31,8 +32,13 @@ const hasBin = (bucket, at) =>
   seesVersions(bucket, at) ||
   bucket.member.folders.some(({ folder, versions }) => versions && folder.startsWith(at));
 
+async function loadBucket(id) {
+  const style = loadStyle(new URL("./compact.css", import.meta.url).href);
+  return (await Promise.all([read("GetBucketInfo", { id }), style]))[0];
+}
+
 export function Bucket({ id, tab, query }) {
-  const result = useQuery(() => read("GetBucketInfo", { id }), [id], 30);
+  const result = useQuery(() => loadBucket(id), [id], 30);
   const tabs = tabsOf(result.data?.member);
   const current = tabs.includes(tab) ? tab : "files";
   const view = Object.hasOwn(FILE_VIEWS, tab) ? tab : current;
@@ -40,6 +46,11 @@ export function Bucket({ id, tab, query }) {
   useEffect(() => {
     if (result.data) result.reload();
   }, [view]);
+  if (!user.administrator && [403, 404].includes(result.error?.status)) {
+    const back = html`<a class="button small" href=${to("buckets")}>${t("shell.buckets")}</a>`;
+    return html`<${Title}>${t("shell.buckets")}<//>
+      <${Notice} kind="warn" action=${back}>${t("browser.bucket_not_given")}<//>`;
+  }
   return html`<${QueryResult} result=${result}>${(bucket) => html`
     <header class="stack bucket-head">
       <a class="row back" href=${to("buckets")}><${Icon} name="back" /><span class="wide-label">${t("shell.buckets")}</span></a>
@@ -54,7 +65,7 @@ export function Bucket({ id, tab, query }) {
         }</div>
       <${PublicWriteWarning} bucket=${bucket} />
       ${
-        (tabs.length > 1 || view !== current) &&
+        tabs.length > 1 &&
         html`<nav class="tabs" aria-label=${nameOf(bucket)}>${tabs.map(
           (name) => html`
         <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`,

@@ -1,7 +1,7 @@
 // The file browser of a bucket. Its parts are in browser/.
 import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
-import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { isSystemFile } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
@@ -13,6 +13,7 @@ import { downloadArchive } from "./browser/content.js";
 import { Dialogs } from "./browser/dialogs.js";
 import { useExistingFolder } from "./browser/folder-names.js";
 import { useFolder } from "./browser/folder.js";
+import { isGiven, isLost, ListingError } from "./browser/given.js";
 import { Grid } from "./browser/grid.js";
 import { List } from "./browser/list.js";
 import { SelectionBar, useSelection } from "./browser/selection.js";
@@ -45,6 +46,8 @@ export function Tab({ bucket, query, reload }) {
   };
   useJobEnd(bucket.id, renew);
   const archive = async (top, chosen) => {
+    // Above a member's folders, the archive has what those contain.
+    chosen ??= isGiven(bucket, top) ? undefined : { everything: { folder: top } };
     setPacking(true);
     await withToast(() => downloadArchive(bucket.id, top, chosen));
     setPacking(false);
@@ -68,11 +71,13 @@ export function Tab({ bucket, query, reload }) {
     !search && (isEmpty || [400, 403].includes(folder.error?.status)),
   );
   const downloadAll = entries?.length > 0 && !search && (() => archive(at));
+  const error = html`<${ListingError} ...${{ bucket, at }} list=${folder} reloadBucket=${reload} />`;
+  if (isLost(bucket, at, folder.error)) return error;
   return html`
-    <${DropZone} drop=${add}>
+    <${DropZone} drop=${mayWrite(bucket, at) && add}>
       <${Toolbar} ...${{ bucket, at, options, add, open, packing }} download=${downloadAll} />
       <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value())} />
-      <${ErrorNotice} error=${folder.error} reload=${folder.reload} />
+      ${error}
       ${checking && html`<${Spinner} text=${t("files.checking")} />`}
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
@@ -90,12 +95,14 @@ function SelectionActions({ bucket, at, selection, open, packing, download }) {
   const isWritable = everything
     ? mayWriteBelow(bucket, at)
     : keys.every((key) => mayWrite(bucket, key));
+  const isReadable = keys.every((key) => isGiven(bucket, key));
   return html`<${SelectionBar} selection=${selection}>
-    <button class="button small" disabled=${packing} onClick=${download}><${Icon} name="down" />
+    <button class="button small" disabled=${packing || !isReadable} onClick=${download}><${Icon} name="down" />
       ${t("download")}</button>
     <button class="button small" disabled=${!isWritable} onClick=${() => open("move")}><${Icon} name="move" />
       ${t("browser.move")}</button>
-    <button class="button small" onClick=${() => open("copy")}><${Icon} name="copy" />${t("browser.copy")}</button>
+    <button class="button small" disabled=${!isReadable} onClick=${() => open("copy")}><${Icon} name="copy" />
+      ${t("browser.copy")}</button>
     <button class="button small danger" disabled=${!isWritable} onClick=${() => open("delete")}><${Icon} name="trash" />
       ${t("delete")}</button><//>`;
 }

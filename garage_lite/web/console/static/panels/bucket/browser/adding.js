@@ -37,23 +37,27 @@ export function UploadButtons({ add }) {
   return html`
     <input ref=${files} type="file" multiple hidden data-testid="files" onChange=${chosen} />
     <input ref=${folder} type="file" webkitdirectory hidden data-testid="folder" onChange=${chosen} />
-    <button class="button primary" onClick=${() => files.current.click()}><${Icon} name="up" />
-      ${t("files.upload")}</button>
+    <button class="button primary" aria-label=${t("files.upload")} onClick=${() => files.current.click()}>
+      <${Icon} name="up" /><span class="long-label">${t("files.upload")}</span>
+      <span class="short-label">${t("browser.upload")}</span></button>
     <button class="button" onClick=${() => folder.current.click()}><${Icon} name="up" />
       ${t("files.upload_folder")}</button>`;
 }
 
+/** Without `drop`, dropped files are ignored. */
 export function DropZone({ drop, children }) {
   const [over, setOver] = useState(false);
   const dropped = async (event) => {
     event.preventDefault();
     setOver(false);
+    if (!drop) return;
     const found = await droppedFiles(event.dataTransfer);
     if (found.length) drop(found);
   };
   const moved = (event) => {
     event.preventDefault();
-    setOver(event.type === "dragover");
+    if (drop) setOver(event.type === "dragover");
+    else event.dataTransfer.dropEffect = "none";
   };
   const left = (event) => event.currentTarget.contains(event.relatedTarget) || setOver(false);
   return html`<div class="drop stack ${over ? "over" : ""}" onDragOver=${moved} onDragLeave=${left} onDrop=${dropped}>

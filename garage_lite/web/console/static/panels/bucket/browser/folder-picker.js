@@ -4,6 +4,7 @@ import { Field } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../../parts/status.js";
 import { sanitizeName, t } from "../../../texts.js";
+import { mayWrite } from "../../../user.js";
 import { html } from "../../../view.js";
 import { nameOf } from "../name.js";
 import { baseName, isFolder, parentOf, useFolder } from "./folder.js";
@@ -24,6 +25,7 @@ export function FolderPicker({ bucket, place, setPlace, labels = DESTINATION }) 
       <${Icon} name=${icon} /><span>${text}</span></button></li>`;
   const hasMore = listed.hasMore && folders.length === listed.entries.length;
   const isEmpty = listed.reading === false && !folders.length && !listed.error;
+  const chosen = buckets.find(({ id }) => id === place.bucket) ?? {};
   return html`
     <${Field} label=${t(labels.bucket)} name="bucket">${(attributes) => html`
       <select ...${attributes} value=${place.bucket}
@@ -42,5 +44,6 @@ export function FolderPicker({ bucket, place, setPlace, labels = DESTINATION }) 
         }
         ${listed.reading !== false && html`<li><${Spinner} /></li>`}
         ${isEmpty && html`<li class="soft">${t("browser.no_subfolders")}</li>`}
-      </ul></div>`;
+      </ul>
+      ${!mayWrite(chosen, place.folder) && html`<p class="hint" role="status">${t("browser.read_only")}</p>`}</div>`;
 }

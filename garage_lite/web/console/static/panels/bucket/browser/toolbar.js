@@ -6,6 +6,7 @@ import { mayWrite, user } from "../../../user.js";
 import { html, useState } from "../../../view.js";
 import { nameOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
+import { isGiven } from "./given.js";
 
 const ORDERS = ["name", "size", "modified"].flatMap((sort) => [
   { sort, descending: false },
@@ -45,8 +46,11 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
         <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />
           ${t("files.new_folder")}</button>`
         }
-        <button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
-          ${t("links.share_folder")}</button>
+        ${
+          isGiven(bucket, at) &&
+          html`<button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
+          ${t("links.share_folder")}</button>`
+        }
         ${
           user.administrator &&
           html`<button class="button" onClick=${() => open("people", { key: at })}><${Icon} name="person" />

@@ -1,12 +1,13 @@
 // The bin of a versioned bucket: its deleted files and folders, which a job on the node restores.
 import { useJobEnd } from "../../../folder-jobs.js";
 import { Icon } from "../../../parts/icon.js";
-import { ErrorNotice, Notice, Spinner, Tag } from "../../../parts/status.js";
+import { Notice, Spinner, Tag } from "../../../parts/status.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, t } from "../../../texts.js";
 import { mayWriteBelow } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
 import { isFolder } from "../browser/folder.js";
+import { ListingError } from "../browser/given.js";
 import { iconOf, labelOf } from "../browser/list.js";
 import { AllBox, EntryBox, SelectionBar, useSelection } from "../browser/selection.js";
 import { More } from "../browser/status.js";
@@ -51,7 +52,7 @@ export function Tab({ bucket, query, reload }) {
     <${SelectionBar} selection=${selection}>
       <button class="button small primary" onClick=${() => restore(selection.value())}>
         ${t("versions.restore_chosen")}</button><//>
-    <${ErrorNotice} error=${list.error} reload=${list.reload} />
+    <${ListingError} bucket=${bucket} at=${folder} list=${list} reloadBucket=${reload} />
     ${!list.error && list.reading !== false && html`<${Progress} read=${list.read} />`}
     ${
       rows.length > 0 &&
@@ -104,7 +105,7 @@ function Head({ bucket, scope: { folder, search, deletion } }) {
     go("buckets", bucket.id, "deleted", { at: folder, search: typed, deletion });
   };
   return html`
-    <div class="spread">
+    <div class="spread bin-head">
       <div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
       <a class="button" href=${to("buckets", bucket.id, "files", { at: folder })}>
         <${Icon} name="back" />${t("versions.back")}</a></div>
