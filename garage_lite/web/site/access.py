@@ -23,7 +23,9 @@ def read_check(
     """Return the check for a visitor's request."""
     if bucket.policy.value is None and bucket.documents.entries.keys() <= {CACHE_SECONDS}:
         return _unrestricted
-    visitor = Principal(Kind.VISITOR, environment.client(exchange.protocol, exchange.headers.get))
+    # Only a policy's conditions ask about the client.
+    client = bucket.policy.value and environment.client(exchange.protocol, exchange.headers.get)
+    visitor = Principal(Kind.VISITOR, client or None)
     return Rights(catalog, environment.clock, visitor, bucket).may_read
 
 
