@@ -55,8 +55,12 @@ def mentions(
     found = {
         (kind, name)
         for kind, name, prefixes in _named_prefixes(bucket, accounts, keys)
-        if any(map(differs, prefixes)) or (kind == "lifecycle" and is_new_bucket and "" in prefixes)
+        if any(map(differs, prefixes))
     }
+    for rule in (bucket.lifecycle.value or {}).get("rules", ()) if is_new_bucket else ():
+        # A rule for the whole bucket is news only if it deletes current files, unlike the bin's.
+        if not rule.get("prefix") and ("days" in rule or "date" in rule):
+            found.add(("lifecycle", rule.get("id", "")))
     return [Mention(kind, name, is_of_target) for kind, name in sorted(found)]
 
 

@@ -57,6 +57,9 @@ class Party(NamedTuple):
 class Effects:
     gains: list[Party] = field(default_factory=list)
     loses: list[Party] = field(default_factory=list)
+    gains_writing: list[Party] = field(default_factory=list)
+    loses_writing: list[Party] = field(default_factory=list)
+    """Those who read the files under both names, but can change them under only one."""
     follows: list[Party] = field(default_factory=list)
     """The grants and links that take the new name."""
     mentions: list[Mention] = field(default_factory=list)
@@ -103,6 +106,22 @@ def _of_website(bucket: Bucket, action: str, key: str) -> bool:
     return permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=True)
 
 
+def _access(may: _May, bucket: Bucket, key: str) -> Permission:
+    read = Permission.READ if may(bucket, GET_OBJECT, key) else Permission.NONE
+    return read | Permission.WRITE if may(bucket, PUT_OBJECT, key) else read
+
+
+def _note(
+    party: Party,
+    changes: set[tuple[Permission, Permission]],
+    whole: list[Party],
+    writing: list[Party],
+) -> None:
+    """Add a party whose second rights exceed its first somewhere to one of the two lists."""
+    if smaller := [first for first, second in changes if second & ~first]:
+        (writing if all(Permission.READ in each for each in smaller) else whole).append(party)
+
+
 class Comparison:
     """One move or copy. A copy has no `plan`."""
 
@@ -122,18 +141,12 @@ class Comparison:
         samples = [
             sample for place in places[:SAMPLES_MAX] if (sample := await self._sample(place))
         ]
-        for party, before, after in self._parties():
-            await asyncio.sleep(0)
-            changes = {
-                (before(self._source, action, old), after(self._target, action, new))
-                for old, new in samples
-                for action in _PERMISSIONS
-            }
-            found.gains += [party] if (False, True) in changes else []
-            found.loses += [party] if (True, False) in changes and self._plan else []
+        readers = await self._compare(samples, found)
         for each, fate in self._fates.items():
             if self._plan is not None and each in self._plan.doubts:
                 continue  # The plan names it, with the reason.
+            if fate is not Fate.FOLLOWS and party_of(each.holder) in readers:
+                continue
             worked, works = True, fate is Fate.FOLLOWS
             if works and isinstance(each.holder, ShareLink):
                 worked, works = await self._link_works(each.holder, each)
@@ -142,6 +155,22 @@ class Comparison:
                 named.append(party)
         found.mentions = self._mentions()
         return found
+
+    async def _compare(self, samples: Sequence[tuple[str, str]], found: Effects) -> set[Party]:
+        """Note whose rights change, and return who can read every sample under its new name."""
+        readers = set[Party]()
+        for party, before, after in self._parties():
+            await asyncio.sleep(0)
+            changes = {
+                (_access(before, self._source, old), _access(after, self._target, new))
+                for old, new in samples
+            }
+            _note(party, changes, found.gains, found.gains_writing)
+            if self._plan is not None:
+                _note(party, {(new, old) for old, new in changes}, found.loses, found.loses_writing)
+            if changes and all(Permission.READ in new for _, new in changes):
+                readers.add(party)
+        return readers
 
     async def left_behind(self) -> LeftBehind | None:
         """For a move that takes no history along. Return None if the bucket keeps none."""

@@ -246,6 +246,8 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
         shown
         | {name: _parties(ctx, getattr(found, name)) for name in ("gains", "loses", "follows")}
         | {
+            "gainsWriting": _parties(ctx, found.gains_writing),
+            "losesWriting": _parties(ctx, found.loses_writing),
             "stays": _parties(ctx, staying),
             "partlyCompared": found.is_partial,
             "merges": plan.is_merge and not asked.chosen.is_contents,

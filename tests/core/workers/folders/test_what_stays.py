@@ -54,6 +54,26 @@ async def test_within_a_bucket_only_a_history_that_stays_is_reported(h):
     assert await left_by(h, "sh/b", "own/b", by="mia") == (["ann", "mia"], None)
 
 
+@simulated
+async def test_nobody_is_said_to_lose_files_that_they_can_still_read(h):
+    await h.put("sh/f/a")
+    for name, old, new in (
+        ("ann", Level.READ, Level.EDIT),
+        ("bob", Level.WRITE, Level.READ),
+        ("cat", Level.EDIT, Level.EDIT),
+    ):
+        await h.give(name, "sh/f/", old)
+        await h.accounts.allow(h.accounts.find(name), BUCKET.id, "", new)
+    await h.give("dan", "sh/f/")
+    draft = h.jobs.draft(request := h.request("move", "sh/f/", "f/", to=BUCKET))
+    target = replace(BUCKET, lifecycle=Lww(1, {"rules": [RULE, {"id": "all", "days": 9}]}))
+    buckets, plan = (draft.task.files.bucket, target), await draft.plan()
+    found = await Comparison(h.jobs.services.sharing, *buckets, request.chosen, plan).effects()
+    lists = found.gains, found.gains_writing, found.loses, found.loses_writing
+    assert [[each.name for each in one] for one in lists] == [[], ["ann"], ["dan"], ["bob"]]
+    assert found.mentions == [("lifecycle", "all", True)]
+
+
 async def links_named(h, *names):
     draft = h.jobs.draft(request := h.request("move", *names))
     bucket, plan = draft.task.files.bucket, await draft.plan()

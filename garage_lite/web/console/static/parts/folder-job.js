@@ -24,14 +24,15 @@ export function doneText(job) {
 }
 
 /** Return the names of accounts, keys and links as one list. Some may only be counted. */
-export const partiesText = (parties) =>
-  parties
-    .map(({ kind, name, count }) =>
-      count
-        ? t(`folders.other_${kind}`, { n: count })
-        : t(`folders.party_${kind}`, { name: sanitizeName(name || "/") }),
-    )
-    .join(", ");
+export function partiesText(parties) {
+  const texts = parties.map(({ kind, name, count }) => {
+    if (count) return t(`folders.other_${kind}`, { n: count });
+    const n = parties.filter((each) => each.kind === "link" && each.name === name).length;
+    const values = { n, name: sanitizeName(name || "/") };
+    return t(kind === "link" && n > 1 ? "folders.party_links" : `folders.party_${kind}`, values);
+  });
+  return [...new Set(texts)].join(", ");
+}
 
 export const problemText = ({ reason, message }) => t(`browser.problem_${reason}`, { message });
 

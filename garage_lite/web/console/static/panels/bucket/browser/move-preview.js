@@ -15,7 +15,9 @@ export const needsConsent = (found) =>
   found.partlyCompared ||
   isBlocked(found) ||
   hasDoubts(found) ||
-  [found.gains, found.loses, found.stays, found.mentions].some((each) => each.length);
+  ["gains", "gainsWriting", "loses", "losesWriting", "stays", "mentions"].some(
+    (name) => found[name].length,
+  );
 
 /** Whether the job can't start, or could not handle any file. */
 export const isBlocked = (found) =>
@@ -70,6 +72,8 @@ export function MovePreview({ found, verb }) {
     ${found.merges && html`<${Notice} kind="warn">${t("folders.merges")}<//>`}
     <${Named} text="folders.gains" parties=${found.gains} />
     <${Named} text=${loses} parties=${found.loses} />
+    <${Named} text="folders.gains_writing" parties=${found.gainsWriting} />
+    <${Named} text="folders.loses_writing" parties=${found.losesWriting} />
     <${LeftBehind} ...${found} />
     <${Named} text="folders.access_stays" parties=${found.stays} />
     <${Named} text="folders.follows" parties=${found.follows} kind="" />
