@@ -1,6 +1,7 @@
 """Tests the grid, the viewer and the making of thumbnails, in the console and through links."""
 
 import re
+from base64 import b64decode
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
@@ -331,7 +332,7 @@ def test_a_writer_s_grid_makes_thumbnails_within_a_budget(page, album):
 
 
 @pytest.mark.parametrize("device", [DESKTOP, PHONE], ids=["desktop", "phone"])
-def test_sharing_a_folder_offers_to_make_its_thumbnails(browser, album, device):
+def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
     with opened(browser, **device) as (page, _):
         photo = noisy(page, 800, 600)
         album.put(
@@ -343,17 +344,155 @@ def test_sharing_a_folder_offers_to_make_its_thumbnails(browser, album, device):
         page.get_by_role("button", name="Share folder").click()
         page.get_by_role("button", name="Create link").click()
         dialog = page.get_by_role("dialog")
-        expect(dialog).to_contain_text("4 photos or videos have no thumbnail")
-        check_accessible(page)
-        picture(page, f"photos-offer-{page.viewport_size['width']}", full_page=False)
-        dialog.get_by_role("button", name="Make thumbnails").click()
         expect(dialog).to_contain_text("3 thumbnails made")
         expect(dialog).to_contain_text("could not read 1 file")
+        check_accessible(page)
         assert [*album.thumbnails(), *album.thumbnails("day/")] == [
             "1.jpg",
             "day/3.jpg",
             "day/4.webm",
         ]
+
+
+def share_folder(page):
+    page.get_by_role("button", name="Share folder").click()
+    page.get_by_role("button", name="Create link").click()
+    expect(page.locator("dialog code")).to_be_visible()
+
+
+def test_thumbnails_continue_after_the_dialog_and_can_be_stopped(page, album):
+    album.put({f"{n}.jpg": noisy(page, 800, 600) for n in range(3)})
+    held = []
+    page.route("**/thumbnail?key=1.jpg*", lambda route: held.append(route))
+    album.open(page, "list")
+    share_folder(page)
+    expect(page.get_by_role("dialog")).to_contain_text("Making thumbnails: 1 of 3")
+    picture(page, "thumbnails-dialog", full_page=False)
+    page.keyboard.press("Escape")
+    corner = page.get_by_role("region", name="Thumbnails for")
+    expect(corner).to_contain_text("Making thumbnails: 1 of 3")
+    check_accessible(page)
+    picture(page, "thumbnails-corner", full_page=False)
+    wait(page, lambda: held)
+    corner.get_by_role("button", name="Stop").click()
+    held[0].continue_()
+    wait(page, lambda: len(album.thumbnails()) == 2)
+    expect(corner).to_contain_text("2 photos or videos have no thumbnail")
+    corner.get_by_role("button", name="Make thumbnails").click()
+    expect(page.get_by_text("3 thumbnails made")).to_be_visible()
+    expect(corner).to_have_count(0)
+    assert len(album.thumbnails()) == 3
+
+
+def test_a_large_download_for_thumbnails_waits_for_consent(page, album):
+    def enlarged(route):
+        listed = album.client.ask("GET", album.at)
+        objects = [each | {"size": 29_000_000} for each in listed["objects"]]
+        route.fulfill(json=listed | {"objects": objects})
+
+    album.put(dict.fromkeys((f"{n}.jpg" for n in range(7)), noisy(page, 800, 600)))
+    page.route(re.compile(f"/api/objects/{album.id}(\\?|$)"), enlarged)
+    album.open(page, "list")
+    share_folder(page)
+    page.keyboard.press("Escape")
+    corner = page.get_by_role("region", name="Thumbnails for")
+    expect(corner).to_contain_text("downloads about 203 MB")
+    picture(page, "thumbnails-question", full_page=False)
+    assert not album.thumbnails()
+    corner.get_by_role("button", name="Make thumbnails").click()
+    expect(page.get_by_text("7 thumbnails made")).to_be_visible()
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_transparent_images_have_a_light_background(browser, album, place):
+    drawing = """() => {
+      const canvas = Object.assign(document.createElement("canvas"), {width: 400, height: 300});
+      const context = Object.assign(canvas.getContext("2d"), {font: "80px sans-serif"});
+      context.fillText("black", 90, 130);
+      context.fillStyle = "white";
+      context.fillText("white", 90, 230);
+      return canvas.toDataURL().split(",")[1];
+    }"""
+    corner = """(image) => {
+      const context = new OffscreenCanvas(1, 1).getContext("2d");
+      context.drawImage(image, 0, 0);
+      return [...context.getImageData(0, 0, 1, 1).data];
+    }"""
+    with opened(browser, color_scheme="dark", **DESKTOP) as (page, _):
+        small = b64decode(page.evaluate(drawing))
+        album.put({"1.png": small, "2.png": small.ljust(30_000, b"\0")})
+        album.open(page)
+        wait(page, album.thumbnails)
+        if place == "link":
+            album.show(page, place)
+        own, made = (tile(page, name).locator("img") for name in ("1.png", "2.png"))
+        expect(own).to_have_css("background-color", "rgb(204, 204, 204)")
+        assert made.evaluate(corner) == pytest.approx([204, 204, 204, 255], abs=4)
+        picture(page, f"transparent-{place}-grid", full_page=False)
+        own.click()
+        for name in ("1.png", "2.png"):
+            expect(shown(page, name)).to_have_css("background-color", "rgb(204, 204, 204)")
+            page.keyboard.press("ArrowRight")
+        picture(page, f"transparent-{place}", full_page=False)
+
+
+@pytest.mark.parametrize("place", ["console", "link"])
+def test_the_viewer_says_why_a_photo_is_missing(browser, album, place):
+    with opened(browser, **DESKTOP) as (page, seen):
+        seen.tolerated += ["404 (Not Found)", "ERR_FAILED"]
+        photo = noisy(page, 800, 600)
+        album.put(dict.fromkeys(["1.png", "2.png", "3.png"], photo))
+        if place == "console":
+            album.open(page, "list")
+        else:
+            album.show(page, place)
+        expect(page.get_by_text("3.png", exact=True)).to_be_visible()
+        album.client.ask("POST", f"{album.at}/jobs", {"kind": "delete", "keys": ["1.png"]})
+        wait(page, lambda: len(album.client.ask("GET", album.at)["objects"]) == 2)
+        album.put({"2.png": photo + b"new"})
+        page.route("**/*=3.png*", lambda route: route.abort())
+        page.get_by_text("1.png", exact=True).click()
+        for text in ("deleted", "replaced", "Check your connection"):
+            if (place, text) == ("console", "replaced"):
+                shown(page, "2.png")  # The console delivers the new content.
+            else:
+                expect(page.locator(SHOWN)).to_contain_text(text)
+            picture(page, f"missing-{place}-{text[:5]}", full_page=False)
+            page.keyboard.press("ArrowRight")
+
+
+def test_the_viewer_continues_after_its_dialogs(page, album):
+    def delete(answer="Delete"):
+        page.locator(".pswp").get_by_role("button", name="Actions").click()
+        page.locator("dialog .entry-menu").get_by_role("button", name="Delete").click()
+        page.locator("dialog .actions").get_by_role("button", name=answer).click()
+
+    album.put(dict.fromkeys(["1.jpg", "2.jpg", "10.jpg"], noisy(page, 120, 90)))
+    album.open(page)
+    tile(page, "2.jpg").click()
+    for answer, name, count in (
+        ("Cancel", "2.jpg", "2 / 3"),
+        ("Delete", "10.jpg", "2 / 2"),
+        ("Delete", "1.jpg", "1 / 1"),
+    ):
+        delete(answer)
+        shown(page, name)
+        expect(page.locator(".pswp__counter")).to_have_text(count)
+    picture(page, "viewer-after-delete", full_page=False)
+    delete()
+    expect(page.locator(".tiles > li")).to_have_count(0)
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def test_an_album_without_thumbnails_has_names_and_opens_in_order(page, album):
+    names = [f"P_{n}.jpg" for n in (1, 2, 10)]
+    album.put(dict.fromkeys([*names, "Été/a.jpg"], noisy(page, 800, 600)))
+    album.show(page, "link")
+    expect(page.locator(".tiles .file")).to_have_text(["Été", *names])
+    tile(page, names[0]).click()
+    for name in names:
+        shown(page, name)
+        page.keyboard.press("ArrowRight")
 
 
 def visit(page, url, password=""):
@@ -430,7 +569,7 @@ def test_a_link_to_one_photo_and_its_revocation(browser, album):
         page.goto(link["url"])
         album.client.ask("DELETE", f"/api/links/{link['id']}")
         tile(page, "3.jpg").click()
-        expect(page.locator(SHOWN)).to_contain_text("could not be loaded")
+        expect(page.locator(SHOWN)).to_contain_text("This link has expired, was revoked")
         page.reload()
         expect(page.get_by_text("This link has expired")).to_be_visible()
 

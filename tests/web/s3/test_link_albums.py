@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.store.objects.thumbnails import store_thumbnail
-from garage_lite.web.s3.links import album, assets, media, pages, password
+from garage_lite.web.s3.links import album, assets, folder, media, pages, password
 from tests.thumbnail_images import jpeg
 from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
@@ -39,7 +39,7 @@ async def test_only_photos_and_videos_are_displayed(w, monkeypatch):
     link = await w.link("folder")
     first = await w.visit(link)
     second = await w.visit(link, *urls(first, 'rel="next" href'))
-    assert (names(first), names(second)) == ([*keys[1:3]], ["f", *keys[3:6]])
+    assert (names(first), names(second)) == (["f", *keys[1:3]], [*keys[3:6]])
     script_sources = re.search("script-src [^;]*", first.headers["content-security-policy"])[0]
     assert "self" not in script_sources and f"'nonce-{urls(first, 'nonce')[0]}'" in script_sources
     for url, kind in zip(
@@ -62,6 +62,28 @@ async def test_only_photos_and_videos_are_displayed(w, monkeypatch):
     script = await w.call("GET", urls(first, " src")[0])
     assert b"openViewer" in script.body and "immutable" in script.headers["cache-control"]
     assert (await w.call("GET", assets.asset_url("photos/../api.js"))).status == 404
+
+
+async def all_names(w, link, query=""):
+    page = await w.visit(link, query)
+    following = urls(page, 'rel="next" href')
+    return names(page) + (await all_names(w, link, *following) if following else [])
+
+
+async def test_pages_have_the_console_s_order_unless_the_folder_is_too_large(w, monkeypatch):
+    monkeypatch.setattr(folder, "PAGE_ENTRIES", 1)
+    files = ["I_02.jpg", "I_2.jpg", "i_2.jpg", "I_10.jpg"]
+    await w.fill("in/z/a", "in/Été/a", *(f"in/{name}" for name in files))
+    link = await w.link("folder")
+    monkeypatch.setattr(album.Entry, "shown_type", "image/jpeg")  # Every page is a grid.
+    assert await all_names(w, link) == ["Été", "z", *files]
+    by_key = [*sorted(files), "z", "Été"]
+    assert await all_names(w, link, "?folder=&after=I_10.jpg") == by_key[2:]
+    monkeypatch.setattr(folder, "SORTED_ENTRIES_MAX", 5)
+    assert await all_names(w, link) == by_key
+    assert await all_names(w, link, "?past=I_2.jpg") == files[2:]
+    monkeypatch.setattr(folder, "SORTED_ENTRIES_MAX", 2)
+    assert b"Many files have been added" in (await w.visit(link, "?past=I_2.jpg")).body
 
 
 @pytest.mark.tier("medium")

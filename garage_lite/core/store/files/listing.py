@@ -9,9 +9,17 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.store.files.folder_names import FolderNames
+from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
-from garage_lite.core.store.files.search import Ranked, Stretch, View, read_stretch, shown_page
+from garage_lite.core.store.files.search import (
+    Ranked,
+    Stretch,
+    View,
+    read_first,
+    read_stretch,
+    shown_page,
+)
 from garage_lite.core.store.listing.pages import ListMarker, ListPage
 
 START: Final = ListMarker(b"", False)
@@ -42,12 +50,32 @@ class Listings(Scope):
         )
         if rights.hides_unreadable:
             page.entries = [each for each in page.entries if await self._is_readable(each.key)]
-            page.prefixes = [
-                each
-                for each in page.prefixes
-                if rights.may_list(each) and rights.permits(rights.facts("GetObject", each))
-            ]
+            page.prefixes = [each for each in page.prefixes if await self._is_shown(each)]
         return page
+
+    async def list_by_name(
+        self, folder: bytes, after: bytes, limit: int, keys_max: int
+    ) -> list[Ranked] | None:
+        """Return the entries that follow the name `after`, in the file browser's default order.
+
+        Return None if the folder has more than `keys_max` entries. Raises AccessDenied.
+        """
+        if not self.rights.may_list(folder):
+            raise not_yours()
+        order = Order()
+        rank = order.of_folder(after) if after.endswith(b"/") else order.of_file(after, 0, 0)
+        view = View(folder, order, Search(""), (rank, folder + after) if after else (b"", b""))
+        listing = self.store.listing
+        return await read_first(listing, self.bucket.id, view, self._is_shown, limit, keys_max)
+
+    async def _is_shown(self, key: bytes) -> bool:
+        """Whether an entry of a folder that may be listed is visible."""
+        rights = self.rights
+        if not rights.hides_unreadable:
+            return True
+        if key.endswith(b"/"):
+            return rights.may_list(key) and rights.permits(rights.facts("GetObject", key))
+        return await self._is_readable(key)
 
     def folder_names(self) -> FolderNames:
         """Return a search for typed names among the folders that the principal may see."""

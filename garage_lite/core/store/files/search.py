@@ -9,7 +9,8 @@ between, and the work ends when the user leaves the page.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from bisect import insort
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -94,14 +95,7 @@ async def read_stretch(
         if view.search:
             page = await shown_page(listing, bucket, scope, start)
         else:
-            page = await listing.objects(
-                bucket,
-                prefix=view.folder,
-                delimiter=b"/",
-                after=start.key,
-                inclusive=start.inclusive,
-                file_dates=True,
-            )
+            page = await _folder_page(listing, bucket, view.folder, start)
         read += len(page.entries) + len(page.prefixes)
         for count, entry in enumerate(_ranked(view, page), 1):
             if entry[:2] > view.after:
@@ -114,6 +108,52 @@ async def read_stretch(
         if page.next is None or read >= READ_KEYS_MAX or clock.monotonic_us() >= until_us:
             return Stretch(best, found, read, page.next)
         start = page.next
+
+
+async def read_first(
+    listing: Listing,
+    bucket: BucketId,
+    view: View,
+    is_shown: Callable[[bytes], Awaitable[bool]],
+    limit: int,
+    keys_max: int,
+) -> list[Ranked] | None:
+    """Return the first `limit` shown entries of a whole folder, for a caller that cannot merge.
+
+    Return None if the folder has more than `keys_max` entries.
+    """
+    best: list[Ranked] = []
+    read = 0
+    start: ListMarker | None = ListMarker(b"", False)
+    while start is not None:
+        page = await _folder_page(listing, bucket, view.folder, start)
+        read += len(page.entries) + len(page.prefixes)
+        if read > keys_max:
+            return None
+        for count, entry in enumerate(sorted(_ranked(view, page)), 1):
+            if len(best) == limit and entry > best[-1]:
+                break
+            if entry[:2] > view.after and await is_shown(entry.key):
+                insort(best, entry)
+                del best[limit:]
+            if count % _YIELD_ENTRIES == 0:
+                await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        start = page.next
+    return best
+
+
+async def _folder_page(
+    listing: Listing, bucket: BucketId, folder: bytes, start: ListMarker
+) -> ListPage:
+    return await listing.objects(
+        bucket,
+        prefix=folder,
+        delimiter=b"/",
+        after=start.key,
+        inclusive=start.inclusive,
+        file_dates=True,
+    )
 
 
 def _keep_first(entries: list[Ranked]) -> None:

@@ -31,7 +31,7 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1"><${LazyPanel} key=${name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
-      <div class="corner"><${Toasts} /><${Jobs} /><${UploadList} /></div>
+      <div class="corner"><${Toasts} /><${Jobs} /><${Thumbnails} /><${UploadList} /></div>
     </div>`;
 }
 
@@ -44,6 +44,13 @@ function Jobs() {
     if (user.hasJobs) load();
   }, []);
   return JobList && html`<${JobList} />`;
+}
+
+/** browser/missing-thumbnails.js sends its list once it has work. */
+function Thumbnails() {
+  const [{ List }, set] = useState({});
+  useEffect(() => addEventListener("thumbnails", ({ detail }) => set(detail)), []);
+  return List && html`<${List} />`;
 }
 
 function skip(event) {

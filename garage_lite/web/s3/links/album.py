@@ -20,7 +20,7 @@ from garage_lite.web.s3.links.visit import Visit
 PAGE_PICTURES: Final = 45
 """A browser without JavaScript loads all thumbnails of a page at once, each of up to 32 KiB."""
 _TEXTS: Final = """
-    close download full_screen next no_heic no_image no_video not_loaded previous zoom
+    close download failed full_screen next no_heic no_image no_video not_loaded previous zoom
 """
 _NEEDS_VIEWER: Final = ("video/", "image/hei")
 """Not every browser can show these types on their own, so their plain link downloads them."""

@@ -98,7 +98,7 @@ async def send_file(visit: Visit, file: File) -> HttpResponse:
         raise Refusal(400, "links.customer_key")
     name, content = base_name(file.key.decode()) or "file", visit.request.query.get("content")
     if content is not None and content != file.version.id.hex():
-        raise Refusal(404, "links.file_gone")
+        raise Refusal(404, "links.file_replaced")
     if content is not None and (kind := shown_type(name, file.version.size)):
         disposition = attachment(name).replace("attachment", "inline", 1)
         headers = [*_shown_headers(visit).items(), ("Content-Type", kind)]

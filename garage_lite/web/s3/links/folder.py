@@ -2,6 +2,9 @@
 
 `?thumbnail=PATH&id=ID` and `?file=PATH&content=ID` serve the grid and the viewer.
 
+`&past=NAME` continues a listing in the console's order. `&after=NAME` continues one in key order,
+which older releases used, and which a folder keeps if it is too large to sort.
+
 A path is appended to the link's folder as it is. `..` has no meaning in a key, so no path leaves
 the folder. A file that the link may not deliver is treated as if it did not exist.
 """
@@ -25,6 +28,8 @@ from garage_lite.web.s3.links.pages import name_html
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 
 PAGE_ENTRIES: Final = 200
+SORTED_ENTRIES_MAX: Final = 10_000
+"""Each sorted page reads the whole folder. Later pages allow twice as many, since folders grow."""
 
 
 async def serve(visit: Visit) -> HttpResponse:
@@ -56,6 +61,21 @@ def _title(visit: Visit, path: str) -> str:
     return base_name(visit.link.key + path) or translate(visit.pages.language, "links.shared_files")
 
 
+async def _sorted_entries(visit: Visit, folder: bytes, past: str) -> list[Entry] | None:
+    """Like `_entries`, in the console's order. Return None if the folder is too large for that."""
+    keys_max = SORTED_ENTRIES_MAX * (2 if past else 1)
+    name = past.encode(errors="replace")
+    found = await visit.files.list_by_name(folder, name, PAGE_ENTRIES + 1, keys_max)
+    if found is None:
+        if past:  # Continuing in another order would skip some files and repeat others.
+            raise Refusal(400, "links.folder_grew")
+        return None
+    return [
+        Entry(e.key[len(folder) :].decode(), e.size, e.mtime_ms, e.content, e.thumbnail)
+        for e in found
+    ]
+
+
 async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
     """Return visible entries in key order: more than PAGE_ENTRIES if there is another page."""
     found: list[Entry] = []
@@ -74,7 +94,10 @@ async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
 async def _listing(visit: Visit, path: str) -> HttpResponse:
     """A page with a photo or video is a grid, and so are those after it. Others are lists."""
     t, query = visit.pages.t, visit.request.query
-    found = await _entries(visit, _key(visit, path), _key(visit, path + query.get("after", "")))
+    folder, after, cursor = _key(visit, path), query.get("after", ""), "past"
+    found = None if after else await _sorted_entries(visit, folder, query.get("past", ""))
+    if found is None:
+        found, cursor = await _entries(visit, folder, _key(visit, path + after)), "after"
     shown = album.first_page(found[:PAGE_ENTRIES])
     is_grid = bool(shown) and ("grid" in query or any(entry.shown_type for entry in shown))
     parts = ["<nav>"]
@@ -87,7 +110,7 @@ async def _listing(visit: Visit, path: str) -> HttpResponse:
     ordered = sorted(shown, key=lambda entry: not entry.is_folder)
     parts.append((album.tiles if is_grid else _list)(visit, path, ordered))
     if len(found) > len(shown):
-        url = visit.url(folder=path, after=shown[-1].name, **{"grid": ""} if is_grid else {})
+        url = visit.url(folder=path, **{cursor: shown[-1].name}, **{"grid": ""} if is_grid else {})
         parts.append(f'<a rel="next" href="{url}">{t("links.next")}</a>')
     parts.append(visit.pages.until(visit.link.expires_ms))
     title, content = _title(visit, path), "\n".join(parts)

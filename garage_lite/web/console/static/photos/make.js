@@ -15,6 +15,8 @@ const RATIO_MAX = 3;
 /** A decoded image takes four bytes for each pixel. More could make a phone close the page. */
 const PIXELS_MAX = 110_000_000;
 const VIDEO_MS = 30_000;
+/** What shows where an image is transparent, as in photos.css. */
+const BACKGROUND = "#ccc";
 
 function scaled({ width, height }, side) {
   const scale = Math.min(
@@ -34,6 +36,8 @@ async function encode(picture, size) {
     context.fillRect(0, 0, canvas.width, canvas.height);
     // A browser that resists fingerprinting returns random pixels, which must not be kept.
     if (context.getImageData(0, 0, 1, 1).data.some((value) => value < 250)) return null;
+    context.fillStyle = BACKGROUND;
+    context.fillRect(0, 0, canvas.width, canvas.height);
     context.imageSmoothingQuality = "high";
     context.drawImage(picture, 0, 0, canvas.width, canvas.height);
     const as = (type) => new Promise((resolve) => canvas.toBlob(resolve, type, quality));

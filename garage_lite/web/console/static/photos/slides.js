@@ -4,6 +4,8 @@ import { isHeic } from "./kinds.js";
 
 /** The height of a video's own controls. Dragging there seeks and must not swipe. */
 const CONTROLS_PIXELS = 90;
+const REFUSALS = { 401: "logged_out", 403: "denied", 404: "gone" };
+const OPAQUE = /\.(jpe?g|jfif)$/i;
 
 /** Return the size to lay a photo out with. A small one is enlarged, to fill the screen and zoom. */
 function layoutSize(width, height) {
@@ -33,14 +35,21 @@ function correctShape(slide) {
   if (width && Math.abs(width / height / (slide.width / slide.height) - 1) > 0.002)
     layOut(slide, layoutSize(width, height));
   else if (width > slide.width) layOut(slide, { width, height });
+  // Any earlier, the background would fill a box of the wrong shape and cover the thumbnail.
+  if (width && slide.content.element.complete && !OPAQUE.test(slide.data.photo.name))
+    slide.content.element.classList.add("viewer-backed");
 }
 
-/** Return whether the node still delivers the file, in which case the browser cannot decode it. */
-const isDelivered = ({ source }) =>
-  fetch(source, { headers: { Range: "bytes=0-0" }, cache: "no-store" }).then(
-    (response) => response.ok,
-    () => false,
-  );
+/** Return why the node does not deliver the file, or null if it does. Throws without a response. */
+async function refusalOf({ source }, texts) {
+  const response = await fetch(source, { headers: { Range: "bytes=0-0" }, cache: "no-store" });
+  if (response.ok) return null;
+  // A link responds with a page that gives the reason. The console has only its status.
+  const { content } = element("template", { innerHTML: await response.text() });
+  const isPage = response.headers.get("Content-Type")?.startsWith("text/html");
+  const reason = isPage && content.querySelector("main > p")?.textContent;
+  return reason || texts[REFUSALS[response.status]] || texts.failed;
+}
 
 function problemOf(photo, texts) {
   const message = element("p", { role: "status" });
@@ -51,13 +60,17 @@ function problemOf(photo, texts) {
     box.append(image);
   }
   box.append(message);
-  isDelivered(photo).then((delivered) => {
-    const format =
-      photo.kind === "video" ? "no_video" : isHeic(photo.name) ? "no_heic" : "no_image";
-    message.textContent = texts[delivered ? format : "not_loaded"];
-    if (delivered)
-      box.append(element("a", { href: photo.download, download: "", textContent: texts.download }));
-  });
+  refusalOf(photo, texts)
+    .catch(() => texts.not_loaded)
+    .then((refusal) => {
+      const format =
+        photo.kind === "video" ? "no_video" : isHeic(photo.name) ? "no_heic" : "no_image";
+      message.textContent = refusal ?? texts[format];
+      if (!refusal)
+        box.append(
+          element("a", { href: photo.download, download: "", textContent: texts.download }),
+        );
+    });
   return box;
 }
 

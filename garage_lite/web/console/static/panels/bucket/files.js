@@ -3,7 +3,7 @@ import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
 import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
-import { isSystemFile } from "../../photos/kinds.js";
+import { isSystemFile, mediaKind } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
 import { mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
@@ -19,6 +19,14 @@ import { List } from "./browser/list.js";
 import { SelectionBar, useSelection } from "./browser/selection.js";
 import { Empty, More, Status } from "./browser/status.js";
 import { Toolbar, useViewOptions } from "./browser/toolbar.js";
+
+/** Whether the dialog `name` returns to the photo viewer, if it is opened from `dialog`. */
+const leadsToViewer = (dialog, name) =>
+  name !== "preview" &&
+  (dialog.isFromViewer || (dialog.name === "preview" && Boolean(mediaKind(dialog.entry))));
+
+const afterClosing = ({ isFromViewer, entry }) =>
+  isFromViewer ? { name: "preview", entry, isResumed: true } : {};
 
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
@@ -52,10 +60,11 @@ export function Tab({ bucket, query, reload }) {
     await withToast(() => downloadArchive(bucket.id, top, chosen));
     setPacking(false);
   };
-  /** Open a dialog for one entry, or else for the selection. */
-  const open = (name, entry) =>
-    setDialog({ name, entry, ...(entry ? { keys: [entry.key] } : selection.value()) });
-  const close = () => setDialog((now) => (now.name === dialog.name ? {} : now));
+  const open = (name, entry) => {
+    const subject = entry ? { keys: [entry.key] } : selection.value();
+    setDialog((now) => ({ name, entry, ...subject, isFromViewer: leadsToViewer(now, name) }));
+  };
+  const close = () => setDialog((now) => (now.name === dialog.name ? afterClosing(now) : now));
   const changed = (isSelectionUsed = true) => {
     if (isSelectionUsed) selection.clear();
     renew();

@@ -13,15 +13,16 @@ import { HistoryDialog } from "../versions/history.js";
 import { Actions } from "./actions.js";
 import { typedFolder } from "./folder-names.js";
 import { MoveDialog } from "./move.js";
-import { PhotoViewer } from "./photo-viewer.js";
+import { PhotoViewer, ResumedViewer } from "./photo-viewer.js";
 
 /**
  * A dialog is about one `entry` or about the selection. `keys` lists its files and folders. If the
  * user selected more than is loaded, `keys` is empty and `everything` is {folder, search, except,
  * count}: all entries of the folder or search, other than the keys in `except`.
  */
-export function Dialogs({ name, entry, keys, everything, ...shared }) {
+export function Dialogs({ name, entry, keys, everything, isResumed, ...shared }) {
   const { bucket, close, changed } = shared;
+  if (isResumed) return html`<${ResumedViewer} ...${shared} object=${entry} />`;
   if (name === "preview")
     return html`<${mediaKind(entry) ? PhotoViewer : Preview} ...${shared} object=${entry} />`;
   if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;

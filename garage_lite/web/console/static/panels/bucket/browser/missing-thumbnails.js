@@ -1,77 +1,103 @@
-// Offers to make the thumbnails that a shared folder lacks, since its visitors cannot make them.
-import { request } from "../../../api.js";
+// Makes the thumbnails that a shared folder lacks, since its visitors cannot make them. The work is
+// shown in the dialog, and continues in the corner of the page when the dialog is closed.
 import { ErrorNotice, Notice, ProgressBar } from "../../../parts/status.js";
-import { bytes, t } from "../../../texts.js";
-import { mayWrite } from "../../../user.js";
-import { html, useEffect, useMemo, useState } from "../../../view.js";
-import { canMake, costOf, isKnown, thumbnailFor } from "./thumbnails.js";
+import { toast } from "../../../parts/toasts.js";
+import { bytes, sanitizeName, t } from "../../../texts.js";
+import { html, useLayoutEffect, useState } from "../../../view.js";
+import { nameOf } from "../name.js";
+import { ThumbnailRun } from "./thumbnail-run.js";
 
-/** One offer covers this many pages of 200 entries. The next offer continues after them. */
-const PAGES = 25;
+/** One run for each folder, until it has ended well or the user has closed it. */
+const runs = new Set();
+const listeners = new Set();
+let inDialog = null;
 
-/** Return the next files without a thumbnail. `places` holds the pages that are still to be read. */
-async function findMissing(bucket, places, signal) {
-  const missing = [];
-  for (let pages = 0; pages < PAGES && places.length; pages++) {
-    const query = places.pop();
-    const { folders, objects, next } = await request(`/api/objects/${bucket.id}`, {
-      query,
-      signal,
-    });
-    if (next) places.push({ ...query, after: next });
-    places.push(...folders.reverse().map((prefix) => ({ prefix })));
-    const isMissing = (entry) => canMake(entry) && !isKnown(bucket.id, entry);
-    missing.push(...objects.filter((entry) => isMissing(entry) && mayWrite(bucket, entry.key)));
+function changed() {
+  for (const run of runs) {
+    if (run === inDialog || run.state !== "done" || run.failed) continue;
+    runs.delete(run);
+    if (run.made) toast(t("photos.made", { n: run.made }));
   }
-  return missing;
+  for (const listener of listeners) listener({});
 }
 
-export function MissingThumbnails({ bucket, folder }) {
-  const [state, setState] = useState({ missing: [], made: 0, failed: 0 });
-  const { places, stop } = useMemo(
-    () => ({ places: [{ prefix: folder }], stop: new AbortController() }),
-    [],
-  );
-  const update = (values) =>
-    stop.signal.aborted || setState((before) => ({ ...before, ...values }));
-  const find = async () => update({ missing: await findMissing(bucket, places, stop.signal) });
-  useEffect(() => {
-    find().catch((error) => update({ error }));
-    return () => stop.abort();
+function dismiss(run) {
+  runs.delete(run);
+  changed();
+}
+
+function useChanges() {
+  const [, render] = useState();
+  useLayoutEffect(() => {
+    listeners.add(render);
+    return () => listeners.delete(render);
   }, []);
-  const { missing, done, error, isDeclined } = state;
-  const makeAll = async () => {
-    let { made, failed } = state;
-    for (const [index, entry] of missing.entries()) {
-      update({ done: index, error: null });
-      stop.signal.throwIfAborted();
-      const result = canMake(entry) && (await thumbnailFor(bucket.id, entry, stop.signal));
-      if (result && !result.url) return update({ isDeclined: true });
-      if (result) made += 1;
-      else failed += 1;
-    }
-    update({ made, failed, missing: [] });
-    return find();
-  };
-  const start = () =>
-    makeAll()
-      .catch((error) => update({ error }))
-      .then(() => update({ done: undefined }));
-  if (isDeclined) return html`<${Notice} kind="warn">${t("photos.declined")}<//>`;
-  if (done !== undefined && missing.length) {
-    const text = t("photos.making", { done, total: missing.length });
-    return html`<div class="stack"><${ProgressBar} value=${done / missing.length} label=${text} />
-      <p class="soft" role="status">${text}</p></div>`;
-  }
-  const size = bytes(missing.reduce((sum, entry) => sum + costOf(entry), 0));
-  const offer = t(places.length ? "photos.missing_more" : "photos.missing", {
-    n: missing.length,
-    size,
-  });
-  const button = html`<button type="button" class="button small" onClick=${start}>${t("photos.make")}</button>`;
-  return html`
-    ${state.made > 0 && html`<${Notice} kind="good">${t("photos.made", { n: state.made })}<//>`}
-    ${state.failed > 0 && html`<${Notice}>${t("photos.not_made", { n: state.failed })}<//>`}
-    <${ErrorNotice} error=${error} />
-    ${missing.length > 0 && html`<${Notice} action=${button}>${offer}<//>`}`;
 }
+
+/** Most folders lack nothing, so the first search is not shown. */
+const isShown = (run) => run.state !== "searching" || run.batches > 0;
+
+/** Starts the work when it appears. */
+export function MissingThumbnails({ bucket, folder }) {
+  useChanges();
+  useLayoutEffect(() => {
+    const earlier = [...runs].find((run) => run.bucket.id === bucket.id && run.folder === folder);
+    earlier?.stop();
+    runs.delete(earlier);
+    const run = (inDialog = new ThumbnailRun(bucket, folder, changed));
+    runs.add(run);
+    run.start();
+    dispatchEvent(new CustomEvent("thumbnails", { detail: { List } }));
+    return () => {
+      inDialog = null;
+      // The user has seen the outcome.
+      if (run.state === "done" || run.state === "declined") runs.delete(run);
+      changed();
+    };
+  }, []);
+  return inDialog && isShown(inDialog) && html`<${Progress} run=${inDialog} />`;
+}
+
+function List() {
+  useChanges();
+  const shown = [...runs].filter((run) => run !== inDialog && isShown(run));
+  return shown.map((run) => {
+    const name = sanitizeName(run.folder.split("/").findLast(Boolean) ?? nameOf(run.bucket));
+    const title = t("photos.title", { name });
+    return html`<section key=${run} class="uploads jobs" aria-label=${title}>
+      <div class="spread"><strong>${title}</strong>
+        ${!run.isActive && html`<${Button} text="close" act=${() => dismiss(run)} />`}</div>
+      <${Progress} run=${run} /></section>`;
+  });
+}
+
+const Button = ({ text, act }) =>
+  html`<button type="button" class="button small" onClick=${act}>${t(text)}</button>`;
+
+function Progress({ run }) {
+  const { state, made, failed, missing, error } = run;
+  if (state === "declined") return html`<${Notice} kind="warn">${t("photos.declined")}<//>`;
+  if (run.isActive) {
+    const [done, total] = [made + failed, made + failed + missing.length];
+    const isMaking = state === "making";
+    const text = isMaking ? t("photos.making", { done, total }) : t("photos.searching");
+    return html`<div class="stack tight">
+      <${ProgressBar} value=${isMaking ? done / total : undefined} label=${text} />
+      <div class="spread"><p class="soft" role="status">${text}</p>
+        <${Button} text="browser.stop" act=${() => run.stop()} /></div></div>`;
+  }
+  const offer = t(run.hasMore ? "photos.missing_more" : "photos.missing", {
+    n: missing.length,
+    size: bytes(run.cost),
+  });
+  return html`
+    ${made > 0 && html`<${Notice} kind="good">${t("photos.made", { n: made })}<//>`}
+    ${failed > 0 && html`<${Notice}>${t("photos.not_made", { n: failed })}<//>`}
+    <${ErrorNotice} error=${error} />
+    ${missing.length > 0 && html`<${Notice} kind="warn">${offer}<//>`}
+    ${state === "waiting" && html`<div><${Button} text="photos.make" act=${() => run.start()} /></div>`}`;
+}
+
+addEventListener("beforeunload", (event) => {
+  if ([...runs].some(({ state }) => state === "making")) event.preventDefault();
+});

@@ -4,12 +4,31 @@ import { loadStyle } from "../../../photos/dom.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { t } from "../../../texts.js";
 import { mayWrite } from "../../../user.js";
-import { useEffect, useLayoutEffect, useRef } from "../../../view.js";
+import { html, useEffect, useLayoutEffect, useRef } from "../../../view.js";
 import { photoOf } from "./content.js";
 import { canMake, thumbnailFor } from "./thumbnails.js";
 
-const TEXTS = `actions close download full_screen next no_heic no_image no_video not_loaded
-  previous share zoom`.split(/\s+/);
+const TEXTS = `actions close denied download failed full_screen gone logged_out next no_heic
+  no_image no_video not_loaded previous share zoom`.split(/\s+/);
+
+/**
+ * The viewer after one of its dialogs, once the folder is up to date. If `object` has gone, it shows
+ * the next photo, or else the last one.
+ */
+export function ResumedViewer({ object, ...shared }) {
+  const { folder, close } = shared;
+  const chosen = useRef(undefined);
+  if (chosen.current === undefined && !folder.reading) {
+    const listed = (folder.entries ?? []).filter(mediaKind);
+    const same = listed.find(({ key }) => key === object.key);
+    chosen.current =
+      same ?? listed.find(({ rank }) => rank >= object.rank) ?? listed.at(-1) ?? null;
+  }
+  useLayoutEffect(() => {
+    if (chosen.current === null) close();
+  }, [chosen.current]);
+  return chosen.current && html`<${PhotoViewer} ...${shared} object=${chosen.current} />`;
+}
 
 /** `folder` is a result of `useFolder`. `open(name, entry)` replaces the viewer with a dialog. */
 export function PhotoViewer({ bucket, object, folder, open, close }) {
