@@ -62,3 +62,24 @@ def test_a_merge_asks_about_access_and_a_later_visit_shows_the_jobs(page, node):
     jobs.get_by_role("button", name="Close").click()
     expect(jobs).to_have_count(0)
     assert client.ask("GET", "/api/jobs") == []
+
+
+def test_the_report_of_a_stopped_move_continues_it(page, node):
+    client = Client(node)
+    at = client.bucket("stopped")
+    client.call("PUT", f"{at}/content", b"x", key="Scans/left.txt")
+    copy = {"kind": "copy", "keys": ["Other/"], "to": "", "name": "None"}
+    job = client.ask("POST", f"{at}/jobs", copy)["job"]
+    rest = {"kind": "move", "keys": ["Scans/"], "to": "", "name": "Papers"}
+    stopped = job | {"kind": "move", "state": "canceled", "stop": "canceled", "rest": rest}
+    page.route("**/api/jobs", lambda route: route.fulfill(json=[stopped | {"name": "Scans/"}]))
+    page.goto(f"{node.url}/#/buckets/{at.rpartition('/')[2]}/files")
+    page.reload()
+    button = page.get_by_role("button", name="Move the rest")
+    expect(button).to_be_visible()
+    look(page, "jobs-stopped")
+    page.unroute("**/api/jobs")
+    button.click()
+    expect(button).to_have_count(0)
+    page.reload()
+    expect(page.get_by_role("row").filter(has_text="Papers")).to_be_visible()

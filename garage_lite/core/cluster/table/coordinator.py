@@ -328,6 +328,9 @@ class TableCoordinator:
         layout.on_change(self._choose)
         self._choose()
 
+    def connected_nodes(self) -> Iterable[NodeId]:
+        return self._cluster.peers.connected()
+
     def _choose(self) -> None:
         """Follow the layout. No task runs between its change and this call."""
         self.single_node = self.layout.single_node

@@ -17,5 +17,6 @@ authorizes each operation itself, with the same table of implied actions as S3.
     ordering      sort orders and name matching
     selection     the keys that a request for several files means, and their new names
     following     grants and links that follow a move
+    continuing    tells the second run of a stopped rename from a merge
     effects       who gains or loses access by a move or copy
 """

@@ -15,7 +15,8 @@ given that access agrees. Nothing follows into another bucket.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
@@ -29,7 +30,8 @@ from garage_lite.core.model.accounts import MOVING, Account, AccountGrant
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.accounts import Accounts
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.files.selection import Selection
+from garage_lite.core.store.files.continuing import StoppedRenames, note_of
+from garage_lite.core.store.files.selection import Selection, overlap
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.share_links import LinkKind, ShareLink, ShareLinks, bucket_links
 from garage_lite.core.wire.features import Feature
@@ -76,6 +78,10 @@ class Plan:
     may_decide: bool = True
     """Whether the user may decide about all that are in doubt."""
     is_merge: bool = False
+    is_continued: bool = False
+    """Whether all that the new folders have is from a rename of the same ones that was stopped."""
+    unmerged: list[str] = field(default_factory=list)
+    """The notes (continuing.py) of the folders and links that meet no other files."""
 
     def pack(self) -> dict[str, str]:
         """Return the fates by name. The empty name stands for those that are created later."""
@@ -126,7 +132,9 @@ class Following:
             isinstance(holder, ShareLink) and holder.account == self._member
         )
 
-    async def plan(self, choice: Fate | None, may_share: Callable[[bytes], bool]) -> Plan:
+    async def plan(
+        self, choice: Fate | None, may_share: Callable[[bytes], bool], stopped: StoppedRenames
+    ) -> Plan:
         """Decide without changing anything. `choice` is the user's for those that would open
         existing files, and any choice accepts the end of those that can't follow. `may_share` says
         whether the user has full use of a folder at the destination."""
@@ -137,6 +145,13 @@ class Following:
         if self._source != self._target:
             plan.fates = {one: Fate.ENDS if self.is_own(one) else Fate.STAYS for one in followers}
             return plan
+        for old, new, link in self._folders():
+            if not (plan.is_merge and await is_occupied(new)) or await stopped.continues(
+                old, new, link
+            ):
+                plan.unmerged.append(note_of(self._source, old, new, link))
+        unmerged, folders = set(plan.unmerged), (i for i in self._chosen.items if i.is_folder)
+        plan.is_continued = all(note_of(self._source, *item) in unmerged for item in folders)
         unsupported = self._unsupported(followers)
         for each in followers:
             new = each.new.encode()
@@ -145,7 +160,8 @@ class Following:
             elif new.endswith(b"/") and not may_share(new):
                 plan.doubts[each] = Doubt.BEYOND_RIGHTS
             elif plan.is_merge and self._opens_folder(each) and await is_occupied(new):
-                plan.doubts[each] = Doubt.MERGE
+                if note_of(self._source, each.old.encode(), new, each.holder.id) not in unmerged:
+                    plan.doubts[each] = Doubt.MERGE
             if (doubt := plan.doubts.get(each)) is None:
                 plan.fates[each] = Fate.FOLLOWS
                 continue
@@ -154,6 +170,35 @@ class Following:
             if choice is None or not self.is_own(each):
                 plan.undecided.append(each)
         return plan
+
+    def _folders(self) -> Iterator[tuple[bytes, bytes, str]]:
+        """Yield both names of each renamed folder, and of each folder link with its id."""
+        if self._source == self._target:
+            yield from ((*item, "") for item in self._chosen.items if item.is_folder)
+            for each in self.followers():
+                if isinstance(each.holder, ShareLink) and each.holder.kind == LinkKind.FOLDER:
+                    yield each.old.encode(), each.new.encode(), each.holder.id
+
+    def notes(self) -> set[str]:
+        """Return the notes that an earlier rename of these folders can have left."""
+        both = (names for old, new, link in self._folders() for names in ((old, new), (new, old)))
+        return {note_of(self._source, *names) for names in both}
+
+    async def split(self, unmerged: Collection[str]) -> list[str]:
+        """Return those of the notes whose folders have files under both names."""
+        has_any, wanted = _cached(partial(self._exists, self._source, True)), set(unmerged)
+        return [
+            note
+            for old, new, link in list(self._folders())
+            if (note := note_of(self._source, old, new, link)) in wanted
+            and await has_any(new)
+            and await has_any(old)
+        ]
+
+    async def items_left(self) -> list[int]:
+        """Return the numbers of the selected files and folders that have not moved entirely."""
+        is_left = partial(self._exists, self._source, self._source == self._target)
+        return [n for n, item in enumerate(self._chosen.items) if await is_left(item.source)]
 
     def _opens_folder(self, follower: Follower) -> bool:
         """Return whether it would give its holder something new in the new folder."""
@@ -274,6 +319,30 @@ class Following:
             await self._sharing.accounts.change(account, change)
         except NoSuchAccount:
             return  # Its grants ended with it.
+
+
+async def end_moves(sharing: Sharing, node: str, bucket: BucketId, names: list[bytes]) -> None:
+    """Settle the grants of a node's rename that will not go on. Each one that holds under both
+    names stays so if files have arrived."""
+    setting, top = MOVING + node, f"{bucket.hex()}/"
+
+    def ended(arrived: dict[tuple[str, str], bool], now: Account, stamp: int) -> Account:
+        pairs = now.settings.get(setting) or ()
+        for old, new in (pair for pair in pairs if arrived.get((pair[0], pair[1]))):
+            now = now.with_moved_grant(bucket, old[len(top) :], new[len(top) :], keep=True)
+        others = [pair for pair in pairs if (pair[0], pair[1]) not in arrived]
+        return now.with_settings(stamp, **{setting: others or None})
+
+    for account in list(sharing.catalog.accounts()):
+        arrived: dict[tuple[str, str], bool] = {}
+        for old, new in account.settings.get(setting) or ():
+            if old.startswith(top) and overlap([old[len(top) :].encode()], names):
+                prefix = new[len(top) :].encode()
+                page = await sharing.listing.versions(bucket, prefix=prefix, limit=1)
+                arrived[old, new] = bool(page.entries)
+        if arrived:
+            with suppress(NoSuchAccount):  # Its grants ended with it.
+                await sharing.accounts.change(account, partial(ended, arrived))
 
 
 def _without_ended_moves(account: Account, stamp: int) -> Account:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from garage_lite.core.errors import CallerError, PreconditionFailed
 from garage_lite.core.ids import VersionId
@@ -89,10 +89,11 @@ class Writing(Scope):
         return await self.store.objects.delete_many(self.bucket, [DeleteKey(key) for key in keys])
 
     async def delete_older(
-        self, keys: Sequence[bytes], time_ms: int, clock: int
+        self, keys: Sequence[bytes], time_ms: int, clock: int, is_later: Callable[[int], bool]
     ) -> list[NotTransferred | CallerError | None]:
         """Delete the files that have not been written since a time, which `clock` gives by the
-        hybrid clock. Return what kept each one, which can be AccessDenied.
+        hybrid clock. `is_later` decides by their date about writes that have no such timestamp.
+        Return what kept each one, which can be AccessDenied.
 
         The bin shows them as one deletion.
         """
@@ -102,7 +103,7 @@ class Writing(Scope):
         for key, version in zip(keys, await objects.heads(bucket.id, keys), strict=True):
             if not self.rights.permits(self.rights.facts("DeleteObject", key).load(version)):
                 outcomes[key] = not_yours()
-            elif version is not None and _is_written_after(version, time_ms, clock):
+            elif version is not None and _is_written_after(version, clock, is_later):
                 outcomes[key] = NotTransferred(Reason.NEWER)
             elif version is not None:
                 # With versioning, a write in this very moment can only end up in the bin.
@@ -116,9 +117,9 @@ class Writing(Scope):
         return [outcomes.get(key) for key in keys]
 
 
-def _is_written_after(version: ObjectVersion, time_ms: int, clock: int) -> bool:
+def _is_written_after(version: ObjectVersion, clock: int, is_later: Callable[[int], bool]) -> bool:
     """A conditional write has the clock value of its predecessor, and a rename keeps the date."""
     stamp, renamed = version.timestamp, version.attributes.entries.get(RENAMED_FROM)
     if renamed is not None:
         return renamed.timestamp_us > clock
-    return stamp.clock > clock or (stamp.successor > 0 and version.mtime_ms > time_ms)
+    return stamp.clock > clock or (stamp.successor > 0 and is_later(version.mtime_ms))

@@ -15,6 +15,10 @@ from garage_lite.core.workers.runtime.job import JobState
 
 EXAMPLES_MAX: Final = 10
 """Maximum files of folders that a report names for each reason. All are counted."""
+_CLOCK_STEP_MS: Final = 1000
+"""A clock counts as set back if it has lost more than this."""
+_STARTUP_MS: Final = 60_000
+"""A node may have taken uploads for this long before it resumes a job."""
 
 
 class Kind(StrEnum):
@@ -40,6 +44,8 @@ class Stop(StrEnum):
     """The check found files that can't be moved."""
     UNDECIDED = "undecided"
     """A grant or link can't simply follow, and the user has not said what becomes of it."""
+    OVERRULED = "overruled"
+    """A job of another node has taken its place."""
     DENIED = "denied"
     ACCOUNT = "account"
     BUCKET = "bucket"
@@ -65,13 +71,6 @@ class Request(NamedTuple):
     @property
     def has_targets(self) -> bool:
         return self.kind in (Kind.MOVE, Kind.COPY)
-
-    def places(self) -> dict[BucketId, list[bytes]]:
-        """Return the files and folders that it reads or changes."""
-        found = {self.source: [item.source for item in self.chosen.items]}
-        if self.has_targets:
-            found.setdefault(self.target, []).extend(item.target for item in self.chosen.items)
-        return found
 
     def pack(self) -> dict[str, Any]:
         return self._asdict() | {
@@ -140,7 +139,7 @@ class Tally:
         """A file that `is_chosen` by name is always listed."""
         self.failed += 1
         count = self.reasons[problem.reason] = self.reasons.get(problem.reason, 0) + 1
-        if is_chosen or count <= EXAMPLES_MAX:
+        if is_chosen or (count <= EXAMPLES_MAX and problem not in self.problems):
             self.problems.append(problem)
 
     @classmethod
@@ -175,6 +174,32 @@ class Record:
     message: str = ""
     was_interrupted: bool = False
     """If so, `done` may lack the files of the last seconds before that."""
+    unmerged: list[str] = field(default_factory=list)
+    """See `Plan.unmerged`."""
+    left: list[int] = field(default_factory=list)
+    """The selection's items that still had files when a move stopped."""
+    launched_us: int = 0
+    """When the job started or resumed, on the monotonic clock."""
+    behind_ms: list[int] = field(default_factory=list)
+    """The first and the last time that the clock has shown since it was set back, if it was."""
+
+    def note_time(self, now_ms: int, monotonic_us: int) -> None:
+        """Notice a clock that has been set back to before the confirmation."""
+        first_ms = now_ms - (monotonic_us - self.launched_us) // 1000
+        if first_ms < self.created_ms - _CLOCK_STEP_MS:
+            first_ms -= _STARTUP_MS if self.was_interrupted else 0
+            times = [*self.behind_ms, first_ms, now_ms + _CLOCK_STEP_MS]
+            self.behind_ms = [min(times), max(times)]
+
+    def is_later(self, time_ms: int, now_ms: int) -> bool:
+        """Return whether a write with this date may have come after the confirmation.
+
+        The hybrid clock has passed the dates that earlier writes got from a clock that was ahead.
+        """
+        if self.behind_ms and self.behind_ms[0] <= time_ms <= self.behind_ms[1]:
+            return True
+        is_known = now_ms < time_ms <= self.created_clock // 1000
+        return time_ms > self.created_ms and not is_known
 
     @property
     def owner(self) -> str:

@@ -28,12 +28,15 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.model.access.actions import DELETE_OBJECT, GET_OBJECT, PUT_OBJECT
+from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
-from garage_lite.core.store.files.following import Fate, Following, Plan
+from garage_lite.core.store.files.following import Fate, Following, Plan, end_moves
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
+from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.record import (
     Cost,
     Kind,
@@ -73,11 +76,14 @@ class Run:
         services: FolderServices,
         record: Record,
         turn: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+        claims: Claims | None = None,
     ) -> None:
         self._services, self.record, self._request = services, record, record.request
-        self._catalog, self._turn = services.store.catalog, turn
+        self._catalog, self._turn, self._claims = services.store.catalog, turn, claims
         self._wake = asyncio.Event()
         self._keeps_all = False
+        self.has_repeated = record.was_interrupted
+        """Whether an attempt was cut short. The files that it handled may not be counted."""
         self.waiting: GarageLiteError | None = None
         """The error after which a step is going to be repeated."""
 
@@ -90,9 +96,18 @@ class Run:
         buckets = request.source, request.target
         return Following(self._services.sharing, *buckets, request.chosen, member)
 
+    def _stopped(self, *, is_preview: bool) -> StoppedRenames:
+        settings = SharedSettings(self._services.storage.tables, self._catalog)
+        listing = self._services.sharing.listing
+        return StoppedRenames(settings, listing, self._request.source, is_preview=is_preview)
+
     def progress(self) -> str:
         done, total = self.record.done, self.record.total
         return f"{done.files} of {format_count(total.files, 'file')}, {done.failed} failed"
+
+    def note_time(self) -> None:
+        clock = self._services.store.clock
+        self.record.note_time(clock.now_ms(), clock.monotonic_us())
 
     def cancel(self) -> None:
         if self.record.phase is not Phase.SETTLING and self.record.stop is None:
@@ -111,8 +126,9 @@ class Run:
         """Return who has a grant or a link for the selected files and folders."""
         return [party_of(each.holder) for each in self._following().followers()]
 
-    async def plan(self) -> Plan:
+    async def plan(self, stopped: StoppedRenames | None = None) -> Plan:
         """Decide what a move does with grants and links."""
+        stopped = stopped or self._stopped(is_preview=True)
         rights = self.task.target.rights
 
         def may_share(folder: bytes) -> bool:
@@ -122,7 +138,7 @@ class Run:
             )
 
         member = "" if rights.is_administrator else self.record.owner
-        return await self._following(member).plan(self._request.access, may_share)
+        return await self._following(member).plan(self._request.access, may_share, stopped)
 
     async def left_behind(self, plan: Plan) -> LeftBehind | None:
         """Say what becomes of the versions that a checked move does not take along, if any."""
@@ -194,11 +210,13 @@ class Run:
             record.stop = Stop.OBSTACLES
         await self._step(self.task.check_room)
         if self._request.kind is Kind.MOVE:
-            plan = await self._step(self.plan)
+            stopped = self._stopped(is_preview=False)
+            plan = await self._step(partial(self.plan, stopped))
+            await stopped.change(stopped.outdated, {})  # The next preview then asks.
             if plan.undecided:
                 record.stop = Stop.UNDECIDED
                 return
-            record.fates = plan.pack()
+            record.fates, record.unmerged = plan.pack(), plan.unmerged
         await self._enter(Phase.WORKING)
 
     async def _page(self) -> tuple[list[Entry], Position]:
@@ -270,7 +288,7 @@ class Run:
         at = Position()
         while at.item < len(self._request.chosen.items):
             entries, at = await self._step(partial(self.task.page, at))
-            if any(0 < each.mtime_ms <= self.record.created_ms for each in entries):
+            if any(each.mtime_ms and not self.task.is_later(each.mtime_ms) for each in entries):
                 return True
         return False
 
@@ -356,10 +374,17 @@ class Run:
         record, self.waiting = self.record, None
         if not record.fates:
             return
+        if record.stop is Stop.OVERRULED:
+            # The grants and links under the old names may be those of a later folder by now.
+            await self._enter(Phase.SETTLING)
+            sharing, names = self._services.sharing, [e.source for e in self._request.chosen.items]
+            node = sharing.node.hex()[:16]
+            return await self._step(partial(end_moves, sharing, node, self._request.source, names))
         if record.stop is not None and not (record.done.keys or record.was_interrupted):
             record.fates = {"": Fate.STAYS}  # Nothing has moved.
         # Saved first, so that no restart moves the files of a later folder with the old name.
         await self._enter(Phase.SETTLING)
+        outdated = self._following().notes()
         settle = partial(self._following().settle, record.fates, is_complete=record.stop is None)
         outcomes = await self._step(settle)
         others = ((each, fate) for each, fate in outcomes.items() if fate is not Fate.FOLLOWS)
@@ -369,6 +394,27 @@ class Run:
             with suppress(NoSuchBucket):
                 left = await self._step(partial(self.left_behind, Plan()))
                 record.left_behind = [left.readers, left.days] if left else None
+        await self._step(partial(self._note_what_is_left, outdated))
+
+    async def _note_what_is_left(self, outdated: set[str]) -> None:
+        """Prepare the second run of a move, or forget the first one."""
+        record, following, split = self.record, self._following(), list[str]()
+        if record.stop is not None:
+            record.left = await following.items_left()
+        if record.stop is not None or record.done.failed:
+            split = await following.split(record.unmerged)
+        until = self._services.storage.tables.timestamps.next() if split else 0
+        notes = dict.fromkeys(split, until)
+        await self._stopped(is_preview=False).change(outdated, notes)
+
+    async def _hold_place(self) -> None:
+        """A job that waits renews nothing, so that it blocks no other node for long."""
+        record = self.record
+        if self._claims is None or record.phase is Phase.SETTLING:
+            return
+        if not await self._claims.hold(record, renew=self.waiting is None):
+            record.stop = record.stop or Stop.OVERRULED
+            raise _Stopped
 
     async def _step(self, step: Callable[[], Awaitable[T]]) -> T:
         """Take a step in the job's turn, and repeat it while its error is transient."""
@@ -380,13 +426,14 @@ class Run:
                     if self.record.stop is not None and self.record.phase is not Phase.SETTLING:
                         raise _Stopped
                     await self._catalog.ensure_fresh()
+                    await self._hold_place()
                     result = await step()
             except _TRANSIENT as error:
                 if not _is_transient(error):
                     raise
                 if self.waiting is None:
                     log.warning("%s waits: %s", self.job.name, error)
-                self.waiting, failures = error, failures + 1
+                self.waiting, self.has_repeated, failures = error, True, failures + 1
             else:
                 self.waiting = None
                 return result

@@ -17,9 +17,10 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import InvalidArgument, OperationAborted, TooBusy
-from garage_lite.core.store.files.selection import overlap
+from garage_lite.core.errors import InvalidArgument, OperationAborted, TooBusy, Unavailable
 from garage_lite.core.text.coded import coded
+from garage_lite.core.workers.folders.claims import Claims
+from garage_lite.core.workers.folders.places import Places
 from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.core.workers.folders.tasks import FolderServices
@@ -36,6 +37,17 @@ SHARED_JOBS_MAX: Final = 16
 """Beyond this number of active jobs, only people who have none start one."""
 JOBS_MAX: Final = 32
 REPORTS_MAX: Final = 32
+_POLL_SECONDS: Final = 0.25
+
+
+def _overlap() -> OperationAborted:
+    return OperationAborted(
+        coded(
+            "folder_job.overlap",
+            "Files in this place are being moved, copied, deleted or restored. Wait until that has"
+            " ended.",
+        )
+    )
 
 
 class FolderJobs:
@@ -54,7 +66,8 @@ class FolderJobs:
         self._saved: dict[str, object] = {}
         self._steps = asyncio.Semaphore(STEPS_MAX)
         self._turns: dict[str, asyncio.Lock] = {}
-        self._has_ended = asyncio.Event()
+        self._claims = Claims(services)
+        self._starting: dict[str, Request] = {}
 
     async def load(self) -> FolderJobs:
         """Read the records, and resume the jobs that have not ended. Raises OSError."""
@@ -73,6 +86,7 @@ class FolderJobs:
             self._records[record.id] = record
             if record.is_active:
                 record.was_interrupted = True
+                self._claims.add(record)
                 self._launch(record)
         return self
 
@@ -111,30 +125,34 @@ class FolderJobs:
         with suppress(TimeoutError):
             async with asyncio.timeout(patience):
                 while patience and self.hindrance(record.request) is not None:
-                    await self._has_ended.wait()
+                    await asyncio.sleep(_POLL_SECONDS)
         if (hindrance := self.hindrance(record.request)) is not None:
             raise hindrance
+        await self._claim(record)
         self._records[record.id] = record
         await self._launch(record).job.checkpoint()
 
+    async def _claim(self, record: Record) -> None:
+        """Raise OperationAborted if a job of another node is in the way."""
+        self._starting[record.id] = record.request
+        self._claims.add(record)
+        try:
+            # Without a quorum the job starts, and announces itself before its first step.
+            with suppress(Unavailable):
+                if not await self._claims.hold(record):
+                    raise _overlap()
+        except BaseException:
+            await asyncio.shield(self._claims.withdraw(record))
+            raise
+        finally:
+            del self._starting[record.id]
+
     def hindrance(self, request: Request) -> OperationAborted | TooBusy | None:
         """Return the error that says why a job can't start beside the active ones, if it can't."""
-        others, places = [run.record.request for run in self._runs.values()], request.places()
-        for other in others:
-            pairs = [(names, other.places().get(bucket, [])) for bucket, names in places.items()]
-            if request.kind is other.kind is Kind.COPY:  # Both may read the same files.
-                pairs = [
-                    ([item.target for item in a.chosen.items], b.places().get(a.target, []))
-                    for a, b in ((request, other), (other, request))
-                ]
-            if any(overlap(*pair) for pair in pairs):
-                return OperationAborted(
-                    coded(
-                        "folder_job.overlap",
-                        "Files in this place are being moved, copied, deleted or restored. Wait"
-                        " until that has ended.",
-                    )
-                )
+        others = [*(run.record.request for run in self._runs.values()), *self._starting.values()]
+        places = Places.of(request)
+        if any(places.excludes(Places.of(one)) for one in others) or self._claims.is_taken(request):
+            return _overlap()
         own = sum(other.principal.id == request.principal.id for other in others)
         if own >= OWN_JOBS_MAX or len(others) >= (SHARED_JOBS_MAX if own else JOBS_MAX):
             return TooBusy(
@@ -160,12 +178,15 @@ class FolderJobs:
             await self._remove(record.id, self._ended_files)
 
     def _launch(self, record: Record) -> Run:
-        run = self._runs[record.id] = Run(self.services, record, partial(self._turn, record.owner))
+        record.launched_us = self.services.storage.clock.monotonic_us()
+        turn = partial(self._turn, record.owner)
+        run = self._runs[record.id] = Run(self.services, record, turn, self._claims)
         run.job = Job(
             f"Folder {record.request.kind} {record.id}",
             run.work,
             partial(self._finish, run),
             progress=run.progress,
+            sample=run.note_time,
             save=partial(self._save, record),
         )
         self._runner.start_job(run.job)
@@ -178,7 +199,8 @@ class FolderJobs:
 
     async def _save(self, record: Record) -> None:
         """A job that waits writes nothing, so that the disk can sleep."""
-        mark = (record.phase, record.passes, record.position, record.stop, record.done.keys)
+        place = record.phase, record.passes, record.position
+        mark = (place, record.stop, record.done.keys, bool(record.behind_ms))
         if record.id in self._saved and self._saved[record.id] in (mark, None):
             return
         await self._active_files.save(record.id, record.pack())
@@ -191,19 +213,21 @@ class FolderJobs:
             record.stop, record.message = Stop.ERROR, error
         if record.stop is not None:
             state = JobState.CANCELED if record.stop is Stop.CANCELED else JobState.FAILED
+        elif run.has_repeated and not record.done.failed:
+            done, total = record.done, record.total
+            done.files, done.size = max(done.files, total.files), max(done.size, total.size)
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
-        record.fates, self._saved[record.id] = {}, None
+        record.fates, record.unmerged, self._saved[record.id] = {}, [], None
         try:
             await self._ended_files.save(record.id, record.pack() | {"state": state})
         finally:
             # Even without its report, the job must not run again.
             await self._remove(record.id, self._active_files)
+            await self._claims.withdraw(record)
             record.state = state
             del self._runs[record.id], self._saved[record.id]
             if all(each.record.owner != record.owner for each in self._runs.values()):
                 self._turns.pop(record.owner, None)
-            self._has_ended.set()
-            self._has_ended = asyncio.Event()
             self._on_end(record)
             while (oldest := self._displaced()) is not None:
                 await self.dismiss(oldest)

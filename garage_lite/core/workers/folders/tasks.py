@@ -76,6 +76,12 @@ class Task(ABC):
         if item.is_folder:
             self.files.rights.require_list(item.source)
 
+    def is_later(self, time_ms: int) -> bool:
+        """Return whether a write with this date may have come after the job's confirmation."""
+        clock = self.files.store.clock
+        self._record.note_time(now_ms := clock.now_ms(), clock.monotonic_us())
+        return self._record.is_later(time_ms, now_ms)
+
     def is_named(self, key: bytes) -> bool:
         """Return whether a file was selected by its own name."""
         item = self._chosen.item_of(key)
@@ -201,8 +207,19 @@ class Transfer(Task):
         return await asyncio.gather(*(outcome_of(self._act(one, is_repeat)) for one in entries))
 
     async def _act(self, entry: Entry, is_repeat: bool) -> None:
-        new_key, replace = self._new_key(entry), self._request.replace
+        new_key = self._new_key(entry)
         copied = await self._copied(entry.key, new_key) if is_repeat else None
+        try:
+            await self._transfer(entry, new_key, copied)
+        except NotTransferred as error:
+            # A disk that hung may have stored the earlier attempt's copy only now.
+            is_late = is_repeat and copied is None and error.reason is Reason.EXISTS
+            if not is_late or (copied := await self._copied(entry.key, new_key)) is None:
+                raise
+            await self._transfer(entry, new_key, copied)
+
+    async def _transfer(self, entry: Entry, new_key: bytes, copied: ObjectVersion | None) -> None:
+        replace = self._request.replace
         if self._is_move:
             deleted, replace = self._takes_deleted(entry), replace or copied is not None
             await self.files.move(
@@ -216,7 +233,9 @@ class Transfer(Task):
         objects = self.files.store.objects
         (here,) = await objects.heads(self._request.source, [key])
         (there,) = await objects.heads(self._request.target, [new_key])
-        if here is None or there is None or there.mtime_ms < self._record.created_ms:
+        if here is None or there is None:
+            return None
+        if there.mtime_ms != self._record.created_ms and not self.is_later(there.mtime_ms):
             return None
         return here if (here.size, here.etag_text) == (there.size, there.etag_text) else None
 
@@ -236,7 +255,8 @@ class Deletion(Task):
 
     async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
         keys, record = [each.key for each in entries], self._record
-        return [*await self.files.delete_older(keys, record.created_ms, record.created_clock)]
+        confirmed = record.created_ms, record.created_clock
+        return [*await self.files.delete_older(keys, *confirmed, self.is_later)]
 
 
 class Restoring(Task):

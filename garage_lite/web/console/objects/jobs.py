@@ -250,7 +250,7 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
             "losesWriting": _parties(ctx, found.loses_writing),
             "stays": _parties(ctx, staying),
             "partlyCompared": found.is_partial,
-            "merges": plan.is_merge and not asked.chosen.is_contents,
+            "merges": plan.is_merge and not (plan.is_continued or asked.chosen.is_contents),
             "overQuota": run.record.stop is Stop.QUOTA,
             "versionsStay": run.record.cost.without_history,
             "leftBehind": left_json(ctx, await run.left_behind(plan)),
@@ -331,7 +331,25 @@ def _job_json(ctx: RequestContext, jobs: FolderJobs, record: Record) -> dict[str
         "wasInterrupted": record.was_interrupted,
         "access": access_json(ctx, record),
         "leftBehind": left_json(ctx, record.left_behind),
+        "rest": _rest(record) if record.owner == ctx.account_id else None,
     }
+
+
+def _rest(record: Record) -> dict[str, Any] | None:
+    """Return the request that continues a move that has stopped."""
+    request, chosen = record.request, record.request.chosen
+    if record.is_active or not (items := [chosen.items[number] for number in record.left]):
+        return None
+    (source, target), options = items[0], {"replace": request.replace, "skip": request.skip}
+    fields = options | {"kind": request.kind, "bucket": request.target.hex()}
+    if chosen.is_contents:
+        excluded = sorted(map(bytes.decode, chosen.excluded))
+        everything = {"folder": source.decode(), "search": chosen.search, "except": excluded}
+        return fields | {"everything": everything, "to": target.decode()}
+    to = parent_of(target)
+    name = target[len(to) :].removesuffix(b"/").decode() if len(items) == 1 else None
+    keys = [item.source.decode() for item in items]
+    return fields | {"keys": keys, "to": to.decode(), "name": name or None}
 
 
 def _visible(ctx: RequestContext, jobs: FolderJobs) -> list[Record]:

@@ -22,6 +22,10 @@ export async function previewJob(bucket, fields) {
   return found;
 }
 
+/** Start a job and return it. Throws if the node refuses. */
+export const startJob = async (bucket, fields) =>
+  (await request(`/api/objects/${bucket}/jobs`, { body: fields })).job;
+
 export const cancelJob = (job) => request(`/api/jobs/${job.id}/cancel`, { body: {} });
 
 export const dismissJob = (job) => request(`/api/jobs/${job.id}`, { method: "DELETE" });
@@ -76,7 +80,7 @@ export function useFolderJob(ended) {
     return latest.current.ended(now);
   };
   const start = async (bucket, fields) => {
-    const { job: started } = await request(`/api/objects/${bucket}/jobs`, { body: fields });
+    const started = await startJob(bucket, fields);
     inDialogs.add((latest.current.id = started.id));
     follow(started);
   };

@@ -152,9 +152,9 @@ def problems(record):
 
 
 @asynccontextmanager
-async def single_node(files, boot=1, bucket=VERSIONED):
+async def single_node(files, boot=1, bucket=VERSIONED, skew_us=0):
     """Run a node, without resuming its jobs."""
-    world = Platform(files, SimClock(), SimEntropy(boot))
+    world = Platform(files, SimClock(skew_us), SimEntropy(boot))
     config = config_for(1, 4096, "consistent")
     key = load_or_create_node_key(files, config.metadata_dir, world.entropy)
     async with running_node(config, key, world, LOG_FILE_BYTES, 1 << 20) as node:

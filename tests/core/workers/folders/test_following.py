@@ -95,8 +95,7 @@ async def test_a_canceled_move_keeps_access_to_both_halves_and_a_second_run_ends
     expected = [("both", "account", "ann"), ("stays", "account", "bob"), ("stays", "link", "Old/")]
     assert outcomes(await h.ended(job)) == expected
     assert (await h.readable(h.principal("ann")), h.grants("bob")) == (SHARED, {"Old/sub/": "edit"})
-    assert (await h.run("move", "Old/", "New/")).stop == "undecided", "the link would show New/1"
-    await h.run("move", "Old/", "New/", access=Fate.FOLLOWS)
+    assert (await h.run("move", "Old/", "New/")).stop is None
     assert (h.grants("ann"), h.link("folder").key) == ({"New/": "read"}, "New/")
 
 
@@ -231,6 +230,7 @@ def test_a_job_resumes_after_a_power_cut_at_every_step(kind):
             (job,) = (await h.jobs.load()).records()
             assert (await h.ended(job)).state == "finished"
             assert problems(job) in ({}, {"Old/later": "newer"})
+            assert problems(job) or (job.done.files, job.done.size) == (3, job.total.size)
             found = await h.files()
             assert kind != "delete" or found.pop("Old/later")
             assert (found, await h.files(BUCKET), h.grants("ann"), h.link("folder")) == expected
@@ -293,7 +293,8 @@ def test_a_node_that_returns_leaves_a_later_folder_alone_if_another_finished_its
         async def resume(node):
             h = Household(node)
             (job,) = (await h.jobs.load()).records()
-            assert problems(await h.ended(job)) == {"Old/later": "newer"}
+            assert (await h.ended(job)).stop == "overruled"
+            assert "Old/later" in await h.files()
             await check_access(h)
             assert h.grants("cat") == {"Old/": "read"}
 

@@ -169,6 +169,23 @@ async def test_a_job_stops_and_says_why(h, kind, stop):
     assert {"m/a/3", "m/a/4"} <= set(await h.files()) and "m/b/3" not in await h.files()
 
 
+@slow
+@simulated
+async def test_a_lost_right_names_the_folder_once(h):
+    await h.put("m/a/1", "m/a/2")
+    await h.give("ann", "m/", Level.WRITE)
+    job = await h.start("move", "m/a/", "m/b/", by="ann")
+    task = h.jobs.run_of(job).task
+
+    async def revoked(entries, act=task.act, **options):
+        await h.revoke("ann", "m/")
+        return await act(entries, **options)
+
+    task.act = revoked
+    await h.ended(job)
+    assert (job.done.failed, [each.key for each in job.done.problems]) == (2, ["m/a/"])
+
+
 @medium
 @simulated
 async def test_jobs_are_bounded_and_take_turns(h, monkeypatch):

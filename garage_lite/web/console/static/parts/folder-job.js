@@ -7,6 +7,7 @@ import {
   inDialogs,
   isActive,
   isClean,
+  startJob,
 } from "../folder-jobs.js";
 import { bytes, sanitizeName, t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
@@ -86,16 +87,18 @@ function Report({ job }) {
     <${LeftBehind} ...${job} />`;
 }
 
-/** `close()` leaves an active job running. */
-export function FolderJob({ job, close }) {
+/** `close()` leaves an active job running. `start(bucket, fields)` continues a stopped move. */
+export function FolderJob({ job, close, start }) {
   const isRunning = isActive(job);
   const canStop = isRunning && !job.stop && job.phase !== "settling";
   const stop = () => withToast(() => cancelJob(job));
+  const resume = () => withToast(() => start(job.bucketId, job.rest));
   return html`
     ${isRunning ? html`<${Job} progress=${progressOf(job)} />` : html`<${Report} job=${job} />`}
     ${isRunning && close && html`<p class="hint">${t("folders.continues")}</p>`}
     <div class="actions">
       ${isRunning && html`<button class="button" disabled=${!canStop} onClick=${stop}>${t("browser.stop")}</button>`}
+      ${job.rest && html`<button class="button" onClick=${resume}>${t("folders.continue")}</button>`}
       ${close && html`<button class="button primary" onClick=${close}>${t("close")}</button>`}</div>`;
 }
 
@@ -147,11 +150,16 @@ export function JobList() {
       await dismissJob(job);
       setJobs((now) => now.filter(({ id }) => id !== job.id));
     });
+  const replacing = (job) => async (bucket, fields) => {
+    await startJob(bucket, fields);
+    await dismissJob(job);
+    dispatchEvent(new Event("job-started"));
+  };
   return (
     jobs.length > 0 &&
     html`<section class="uploads jobs" aria-label=${t("folders.jobs")}>${jobs.map(
       (job) => html`<div key=${job.id} class="stack tight"><strong>${titleOf(job)}</strong>
-        <${FolderJob} job=${job} close=${!isActive(job) && (() => dismiss(job))} /></div>`,
+        <${FolderJob} job=${job} start=${replacing(job)} close=${!isActive(job) && (() => dismiss(job))} /></div>`,
     )}</section>`
   );
 }

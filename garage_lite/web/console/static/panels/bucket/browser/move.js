@@ -87,7 +87,7 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     ? t(`browser.${mode}_one`, { name: sanitizeName(oldName) })
     : t(`browser.${mode}_many`, { n: everything?.count ?? keys.length });
   if (job)
-    return html`<${Dialog} title=${title} close=${close}><${FolderJob} job=${job} close=${close} /><//>`;
+    return html`<${Dialog} title=${title} close=${close}><${FolderJob} job=${job} start=${start} close=${close} /><//>`;
   const found = shown?.found;
   const leavesVersions = kind === "move" && place.bucket !== bucket.id && bucket.versioning;
   const action = found?.failed && !isBlocked(found) ? `folders.${kind}_others` : `browser.${mode}`;
