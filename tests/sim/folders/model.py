@@ -114,11 +114,14 @@ class Model:
     files: dict[Place, History] = field(default_factory=dict)
     grants: dict[tuple[str, Place], int] = field(default_factory=dict)
     links: dict[str, Link] = field(default_factory=dict)
+    moved: dict[tuple[str, Place, Place], dict[Place, History]] = field(default_factory=dict)
+    """For a link and both names of its folder, what a rename had moved when it stopped."""
     hides_buckets: bool = False
     """The console opens only the buckets in which a member was given something."""
 
     def copy(self) -> Model:
-        return replace(self, files={**self.files}, grants={**self.grants}, links={**self.links})
+        names = ("files", "grants", "links", "moved")
+        return replace(self, **{name: {**getattr(self, name)} for name in names})
 
     # --- rights
 
@@ -248,10 +251,14 @@ class Model:
             gains = link is not None or self.level(holder, new) < self.grants[holder, old]
             if not job.is_rename:
                 yield holder, old, ENDS if is_own else STAYS
-            elif old.is_folder and gains and self.below(new):
+            elif old.is_folder and gains and self._is_merge(holder, old, new):
                 yield holder, old, job.access if is_own else None
             else:
                 yield holder, old, FOLLOWS
+
+    def _is_merge(self, holder: str, old: Place, new: Place) -> bool:
+        moved = self.moved.get((holder, old, new), {})
+        return any(moved.get(each) != self.files[each] for each in self.below(new))
 
     def settle(self, job: Job, before: Model, *, is_complete: bool) -> None:
         """Bring grants and links to where the job has brought their files.
@@ -272,6 +279,10 @@ class Model:
                 if is_gone:
                     moved = link._replace(place=new if fate == FOLLOWS else old)
                     self.links[holder] = moved._replace(is_revoked=link.is_revoked or fate == ENDS)
+                elif job.is_rename and not before._is_merge(holder, old, new):
+                    arrived = (each for each in self.below(new) if each not in before.files)
+                    kept = before.moved.get((holder, old, new), {})
+                    self.moved[holder, old, new] = kept | {one: self.files[one] for one in arrived}
             elif (holder, old) in levels and fate != STAYS:
                 if is_gone:
                     del self.grants[holder, old]

@@ -181,8 +181,11 @@ class Following:
 
     def notes(self) -> set[str]:
         """Return the notes that an earlier rename of these folders can have left."""
-        both = (names for old, new, link in self._folders() for names in ((old, new), (new, old)))
-        return {note_of(self._source, *names) for names in both}
+        return {
+            note_of(self._source, *names, link)
+            for old, new, link in self._folders()
+            for names in ((old, new), (new, old))
+        }
 
     async def split(self, unmerged: Collection[str]) -> list[str]:
         """Return those of the notes whose folders have files under both names."""
