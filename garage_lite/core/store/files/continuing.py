@@ -85,14 +85,18 @@ class StoppedRenames:
         return True
 
     async def change(self, dropped: Collection[str], added: dict[str, int]) -> None:
-        """Nothing is written unless a note changes. A failure is only logged."""
+        """Nothing is written unless a note changes. A failure is only logged.
+
+        The notes of one rename have the same timestamp, and are dropped together.
+        """
+        ended = {self._notes[note] for note in dropped if note in self._notes}
 
         def changed(old: Any) -> Any:
-            kept = [each for each in old or () if each[0] not in dropped and each[0] not in added]
+            kept = [each for each in old or () if each[1] not in ended and each[0] not in added]
             return [*kept, *map(list, added.items())][-NOTES_MAX:] or None
 
         try:
-            if added or not self._notes.keys().isdisjoint(dropped):
+            if added or ended:
                 await self._settings.change(_SETTING, changed)
         except (Unavailable, OperationAborted, InvalidArgument) as error:
             log.warning("A rename that was stopped can't be noted: %s", error)
