@@ -31,6 +31,7 @@ from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
 
 YEAR_MS = 365 * 86_400_000
+SHARED = {"Old/1", "Old/2", "Old/sub/3"}
 
 
 class Household:
@@ -145,6 +146,19 @@ class Household:
         task.act = held
         await asyncio.wait_for(reached.wait(), 3600)
         return record, go_on
+
+
+async def shared_folder(h):
+    await h.put(*sorted(SHARED), "Older/private")
+    await h.give("ann", "Old/")
+    await h.give("bob", "Old/sub/", Level.EDIT)
+    await h.share("folder", "Old/")
+
+
+async def check_access(h):
+    assert await h.readable(h.principal("ann")) == SHARED
+    assert await h.readable(h.principal("bob")) == {"Old/sub/3"}
+    assert await h.readable(Principal.of_link(h.link("folder"), Client())) <= SHARED
 
 
 def problems(record):

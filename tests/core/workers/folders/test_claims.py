@@ -10,8 +10,13 @@ from garage_lite.core.limits import SHARED_SETTING_BYTES_MAX
 from garage_lite.core.workers.folders import claims
 from garage_lite.core.workers.folders.places import NAMES_BYTES_MAX, Place, Places
 from garage_lite.core.workers.folders.service import JOBS_MAX
-from tests.core.workers.folders.household import Household, simulated
-from tests.core.workers.folders.test_following import SHARED, check_access, shared_folder
+from tests.core.workers.folders.household import (
+    SHARED,
+    Household,
+    check_access,
+    shared_folder,
+    simulated,
+)
 from tests.sim.cases.scripted import at, run_on
 
 slow = pytest.mark.tier("slow")

@@ -9,8 +9,7 @@ from garage_lite.core.model.accounts import Level
 from garage_lite.core.store.files import continuing
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.web.console.objects.jobs import _rest
-from tests.core.workers.folders.household import simulated
-from tests.core.workers.folders.test_following import shared_folder
+from tests.core.workers.folders.household import shared_folder, simulated
 
 pytestmark = pytest.mark.tier("slow")
 

@@ -12,22 +12,21 @@ from garage_lite.core.model.access.settings import compiled, policy_document
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.store.files.effects import Comparison
 from garage_lite.core.store.files.following import Fate
-from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.wire.features import Feature
-from tests.core.workers.folders.household import Household, problems, simulated, single_node
+from tests.core.workers.folders.household import (
+    SHARED,
+    Household,
+    check_access,
+    problems,
+    shared_folder,
+    simulated,
+    single_node,
+)
 from tests.sim.cases.scripted import BUCKET, VERSIONED, at, run_on
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
 medium, slow = pytest.mark.tier("medium"), pytest.mark.tier("slow")
-SHARED = {"Old/1", "Old/2", "Old/sub/3"}
-
-
-async def shared_folder(h):
-    await h.put(*sorted(SHARED), "Older/private")
-    await h.give("ann", "Old/")
-    await h.give("bob", "Old/sub/", Level.EDIT)
-    await h.share("folder", "Old/")
 
 
 def outcomes(record):
@@ -196,12 +195,6 @@ async def test_the_preview_names_who_gains_and_loses_and_what_mentions_a_name(h)
     assert [each.name for each in found.follows] == ["bob"]
     old = [("account_policy", "dan", False), ("lifecycle", "Family/Old/", False)]
     assert found.mentions == [*old, ("policy", "Site", True)]
-
-
-async def check_access(h):
-    assert await h.readable(h.principal("ann")) == SHARED
-    assert await h.readable(h.principal("bob")) == {"Old/sub/3"}
-    assert await h.readable(Principal.of_link(h.link("folder"), Client())) <= SHARED
 
 
 @slow
