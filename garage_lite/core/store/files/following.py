@@ -155,13 +155,14 @@ class Following:
         unsupported = self._unsupported(followers)
         for each in followers:
             new = each.new.encode()
+            is_continued = note_of(self._source, each.old.encode(), new, each.holder.id) in unmerged
+            may_open = plan.is_merge and not is_continued and self._opens_folder(each)
             if each in unsupported:
                 plan.doubts[each] = Doubt.UNSUPPORTED
             elif new.endswith(b"/") and not may_share(new):
                 plan.doubts[each] = Doubt.BEYOND_RIGHTS
-            elif plan.is_merge and self._opens_folder(each) and await is_occupied(new):
-                if note_of(self._source, each.old.encode(), new, each.holder.id) not in unmerged:
-                    plan.doubts[each] = Doubt.MERGE
+            elif may_open and await is_occupied(new):
+                plan.doubts[each] = Doubt.MERGE
             if (doubt := plan.doubts.get(each)) is None:
                 plan.fates[each] = Fate.FOLLOWS
                 continue

@@ -37,7 +37,7 @@ SHARED_JOBS_MAX: Final = 16
 """Beyond this number of active jobs, only people who have none start one."""
 JOBS_MAX: Final = 32
 REPORTS_MAX: Final = 32
-_POLL_SECONDS: Final = 0.25
+_POLL_SECONDS: Final = 0.05
 
 
 def _overlap() -> OperationAborted:
@@ -122,10 +122,10 @@ class FolderJobs:
         storage = self.services.storage
         record.created_ms = storage.clock.now_ms()
         record.created_clock = await storage.tables.timestamps.next_durable()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(patience):
-                while patience and self.hindrance(record.request) is not None:
-                    await asyncio.sleep(_POLL_SECONDS)
+        for _ in range(int(patience / _POLL_SECONDS)):  # Jobs of other nodes signal no end.
+            if self.hindrance(record.request) is None:
+                break
+            await asyncio.sleep(_POLL_SECONDS)
         if (hindrance := self.hindrance(record.request)) is not None:
             raise hindrance
         await self._claim(record)
