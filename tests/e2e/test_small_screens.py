@@ -121,6 +121,13 @@ def test_a_member_is_offered_what_works_and_led_to_her_folders(browser, node, cl
         page.locator(".more-tools").click()
         expect(page.get_by_role("button", name="Download all")).to_be_visible()
         expect(page.get_by_role("button", name="Share folder")).to_have_count(0)
+        page.goto(f"{url}/files?at=Other/Read/")
+        page.get_by_role("button", name="Share folder").click()
+        expect(page.get_by_role("button", name="Create link")).to_be_visible()
+        expect(page.get_by_role("radio")).to_have_count(0)
+        page.get_by_role("button", name="Create link").click()
+        page.get_by_role("link", name="Manage links").click()
+        expect(page.get_by_role("button", name="Revoke")).to_be_visible()
 
         watched.tolerated = ["403 (Forbidden)", "404 (Not Found)"]
         client.ask("POST", f"{at}/move", {"items": [{"from": "Album/", "to": "Trips/"}]})

@@ -6,7 +6,7 @@ import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
-import { user } from "../../user.js";
+import { mayWrite, user } from "../../user.js";
 import { html, useState } from "../../view.js";
 import { MissingThumbnails } from "./browser/missing-thumbnails.js";
 import { nameOf } from "./name.js";
@@ -44,7 +44,7 @@ export function ShareDialog({ bucket, object, close }) {
         <${Copyable} text=${link.url} label=${t("sharing.link")} />
         <p>${t("sharing.until", { when: dateTime(link.until) })} ${
           link.id &&
-          html`<a href=${to("buckets", bucket.id, "access")} onClick=${close}>${t("links.manage")}</a>`
+          html`<a href=${user.administrator ? to("buckets", bucket.id, "access") : to("keys")} onClick=${close}>${t("links.manage")}</a>`
         }</p>
         ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${object.key} />`}
         ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
@@ -54,12 +54,13 @@ export function ShareDialog({ bucket, object, close }) {
             : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`
         }
         <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div></div>`
-          : html`<${Options} isFolder=${/(^|\/)$/.test(object.key)} make=${make} close=${close} />`
+          : html`<${Options} isFolder=${/(^|\/)$/.test(object.key)} mayReceive=${mayWrite(bucket, object.key)}
+            make=${make} close=${close} />`
       }
     <//>`;
 }
 
-function Options({ isFolder, make, close }) {
+function Options({ isFolder, mayReceive, make, close }) {
   const [kind, setKind] = useState(isFolder ? "folder" : "file");
   const [hours, setHours] = useState(isFolder ? 168 : 24);
   const [error, setError] = useState(null);
@@ -79,6 +80,7 @@ function Options({ isFolder, make, close }) {
   return html`<form class="stack" onSubmit=${submit}>
     ${
       isFolder &&
+      mayReceive &&
       html`<fieldset class="row"><legend>${t("links.purpose")}</legend>${["folder", "upload"].map(
         (each) => html`
       <label key=${each} class="check"><input type="radio" name="kind" checked=${kind === each} onChange=${() => setKind(each)} />
