@@ -90,4 +90,5 @@ def test_a_bucket_on_a_phone(french_page, watched, node):
     permissions = page.get_by_role("region", name=french("bucket.access"), exact=True)
     expect(permissions.get_by_role("link", name="with_a_long_name")).to_be_visible()
     expect(page.locator(".toast.bad")).to_have_count(0)
+    picture(page, "french-access-360")
     assert permissions.evaluate("(table) => table.scrollWidth <= table.clientWidth")

@@ -74,7 +74,7 @@ function Matrix({ all, bucket, reload }) {
   return html`
     <div class="table" tabindex="0" role="region" aria-label=${t("bucket.access")}><table class="rights">
       <thead><tr><th>${t("access.key")}</th>${RIGHTS.map((right) => html`
-        <th key=${right} class="middle" title=${t(`access.${right}_hint`)}>${t(`access.${right}`)}</th>`)}</tr></thead>
+        <th key=${right} class="middle" title=${t(`access.${right}_hint`)}><span>${t(`access.${right}`)}</span></th>`)}</tr></thead>
       <tbody>${all.map((key) => html`
         <tr key=${key.id}><th scope="row"><a class="row-link" href=${to("keys", key.id)}>${sanitizeName(key.name)}</a>
           <div class="soft small-text mono wide-only">${key.id}</div>
