@@ -103,7 +103,7 @@ def bad_request(message: str) -> AdminError:
     return AdminError("InvalidRequest", message)
 
 
-def _cause(error: core.GarageLiteError) -> str | None:
+def cause_of(error: core.GarageLiteError) -> str | None:
     """Name a cause that the console explains in its own words, without node ids and commands."""
     if isinstance(error, core.QuorumNotReached) and error.has_offline_nodes:
         return "nodes_offline"
@@ -120,5 +120,5 @@ def as_admin_error(error: core.GarageLiteError | AdminError) -> AdminError:
     for kind in type(error).__mro__:
         code = CODES.get(kind)
         if code is not None:
-            return AdminError(code, error.message, _cause(error))
-    return AdminError("InternalError", error.message, _cause(error))
+            return AdminError(code, error.message, cause_of(error))
+    return AdminError("InternalError", error.message, cause_of(error))

@@ -21,7 +21,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
-from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request, cause_of
 from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.state.context import Handler, RequestContext, as_json
 from garage_lite.web.console.state.rights import principal_of
@@ -44,9 +44,10 @@ def object_handler(handler: Handler) -> Handler:
             response = await handler(ctx)
         except (CallerError, Unavailable, S3Error) as error:
             s3_error = as_s3_error(error)
-            shown = AdminError(s3_error.code, s3_error.message).as_json()
+            cause = None if isinstance(error, S3Error) else cause_of(error)
+            shown = AdminError(s3_error.code, s3_error.message, cause).as_json()
             if isinstance(error, AccountQuotaExceeded):
-                shown |= {"cause": "account_quota", "advice": error.advice}
+                shown["advice"] = error.advice
             response = as_json(shown, s3_error.status)
             response.headers.update(error_headers(s3_error))
         finally:

@@ -1,13 +1,24 @@
 """Tests the causes from which the console chooses its own text for an error."""
 
+import json
+from unittest.mock import AsyncMock, MagicMock
+
 import pytest
 
 from garage_lite.core.cluster.quorum_calls import QuorumRound
-from garage_lite.core.errors import AccountQuotaExceeded, QuotaExceeded, Unavailable
+from garage_lite.core.errors import (
+    STORAGE_LIMIT_REACHED,
+    AccountQuotaExceeded,
+    DiskFull,
+    QuorumNotReached,
+    QuotaExceeded,
+    Unavailable,
+)
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.rpc.peers import NotConnected
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.protocol.errors import as_admin_error
+from garage_lite.web.console.objects.request import object_handler
 from garage_lite.web.i18n import translate
 
 FROM_A_RELEASE = "storage limit reached: node attic may store at most 2 GB"
@@ -32,3 +43,13 @@ def test_a_missed_quorum_names_its_cause(failure, cause):
 def test_an_account_s_quota_is_told_from_a_bucket_s():
     assert as_admin_error(AccountQuotaExceeded()).cause == "account_quota"
     assert as_admin_error(QuotaExceeded()).cause is None
+
+
+async def test_the_routes_for_files_name_the_same_causes():
+    offline = QuorumNotReached()
+    offline.has_offline_nodes = True
+    limit = DiskFull(f"{STORAGE_LIMIT_REACHED} a may store at most 1 GB")
+    for error, cause in ((offline, "nodes_offline"), (limit, "storage_limit"), (DiskFull(), None)):
+        ctx = MagicMock()
+        response = await object_handler(AsyncMock(side_effect=error, __name__="put"))(ctx)
+        assert json.loads(response.body).get("cause") == cause
