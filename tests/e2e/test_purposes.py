@@ -4,6 +4,8 @@ import http.client
 import json
 from contextlib import closing
 
+import pytest
+from botocore.exceptions import ClientError
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
@@ -36,6 +38,12 @@ def test_a_deleted_file_is_kept_for_30_days(browser, box):
         s3.put_object(**bucket, Key="cat", Body=b"meow")
         s3.delete_object(**bucket, Key="cat")
         assert [each["Key"] for each in s3.list_object_versions(**bucket)["Versions"]] == ["cat"]
+        version = s3.list_object_versions(**bucket)["Versions"][0]["VersionId"]
+        with pytest.raises(ClientError, match="AccessDenied"):
+            s3.delete_object(**bucket, Key="cat", VersionId=version)
+    owner = box.create_key("owner")
+    box.cli("bucket", "allow", "--owner", bucket["Bucket"], "--key", owner.access_key)
+    with closing(boto_client(Site(box.endpoint, owner))) as s3:
         (rule,) = s3.get_bucket_lifecycle_configuration(**bucket)["Rules"]
     assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     assert rule["Expiration"] == {"ExpiredObjectDeleteMarker": True}
