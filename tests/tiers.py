@@ -205,6 +205,7 @@ SELECTION: Final = (
     "tests/sim/test_year.py::test_first_days",
     "tests/sim/cases/test_host_names.py",
     "tests/sim/cases/test_losses.py",
+    "tests/sim/test_folders.py::test_a_resumed_job_copies_no_file_twice[plain-family-move]",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
     "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
     "tests/sim/cases/test_space.py::test_a_limit_refuses_writes_until_objects_are_deleted",
@@ -224,6 +225,7 @@ SELECTION: Final = (
     "tests/e2e/test_console.py::test_a_bucket_from_its_making_to_its_end",
     "tests/e2e/test_files.py::test_a_folder_comes_in_and_out",
     "tests/e2e/test_member.py",
+    "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",
     "tests/packaging/test_javascript.py",
     # power-cuts
@@ -247,6 +249,9 @@ SELECTION: Final = (
     "tests/services/certificates/test_pebble.py::test_http_01_on_a_box",
     "tests/updates/test_update.py::test_the_old_version_comes_back_where_the_new_one_ends",
     "tests/web/console/test_host_names.py",
+    "tests/web/console/objects/test_jobs.py::test_a_job_goes_on_after_a_kill_without_a_visit",
+    "tests/web/console/objects/test_rename_rights.py",
+    "tests/sim/cases/test_rename.py::test_a_power_cut_at_every_step[versioned]",
     # applications: only Debian's, because CI does not install those from PyPI
     "tests/clients/test_programs.py",
     "tests/clients/test_reverse_proxies.py::test_keys_arrive_unchanged",
