@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from decimal import Decimal
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.text.normalize import plain, unquote
+
+if TYPE_CHECKING:
+    from decimal import Decimal
 
 _NUMBER: Final = r"(\d{1,3}(?:[ ']\d{3})+(?:[.,]\d+)?|[.,]?\d+(?:[.,]\d+)*)"
 _SIZE: Final = re.compile(rf"{_NUMBER}\s*([a-z]*)", re.ASCII)
@@ -33,17 +35,17 @@ _BYTES: Final[Mapping[str, int]] = {
 }
 
 _DURATION: Final = re.compile(rf"{_NUMBER}\s*([a-z]+)(?:,? (?:and|et) |, )?\s*", re.ASCII)
-_SECONDS: Final[Mapping[str, Decimal]] = {
-    name: Decimal(seconds)
-    for names, seconds in (
-        ("ms msec millis millisecond milliseconds milliseconde millisecondes", "0.001"),
-        ("s sec secs second seconds seconde secondes", "1"),
-        ("m min mins minute minutes mn", "60"),
-        ("h hr hrs hour hours heure heures", "3600"),
-        ("d day days j jour jours", "86400"),
-        ("w week weeks sem semaine semaines", "604800"),
-        ("month months mois", "2629746"),
-        ("y yr yrs year years an ans annee annees", "31556952"),
+_MILLISECONDS: Final[Mapping[str, int]] = {
+    name: milliseconds
+    for names, milliseconds in (
+        ("ms msec millis millisecond milliseconds milliseconde millisecondes", 1),
+        ("s sec secs second seconds seconde secondes", 1_000),
+        ("m min mins minute minutes mn", 60_000),
+        ("h hr hrs hour hours heure heures", 3_600_000),
+        ("d day days j jour jours", 86_400_000),
+        ("w week weeks sem semaine semaines", 604_800_000),
+        ("month months mois", 2_629_746_000),
+        ("y yr yrs year years an ans annee annees", 31_556_952_000),
     )
     for name in names.split()
 }
@@ -78,15 +80,16 @@ def parse_duration_ms(text: str) -> int:
     Raises ValueError with a user-facing message.
     """
     words = re.sub(r"(?<=\d)( ?h ?[0-5]\d)$", r"\1min", _words(text))
-    total, at = Decimal(0), 0
+    total: Decimal | int = 0
+    at = 0
     while at < len(words) or at == 0:
         match = _DURATION.match(words, at)
         number = _number(match[1], text) if match else None
-        if match is None or number is None or match[2] not in _SECONDS:
+        if match is None or number is None or match[2] not in _MILLISECONDS:
             raise ValueError(f"{text!r} is not a duration; use for example 30s, 10min, 6h or 1d")
-        total += number * _SECONDS[match[2]]
+        total += number * _MILLISECONDS[match[2]]
         at = match.end()
-    return int(total * 1000)
+    return int(total)
 
 
 def _words(text: str) -> str:
@@ -99,6 +102,8 @@ def _number(digits: str, text: str) -> Decimal | None:
     A single point is always a decimal point, as in Garage. Raises ValueError, which quotes `text`,
     if a single comma could be either.
     """
+    from decimal import Decimal  # It takes 0.3 MiB, and most nodes never parse a number.
+
     digits = re.sub("[ ']", "", digits)
     if re.fullmatch(r"[1-9]\d{0,2},\d{3}", digits):
         whole, decimal = digits.replace(",", ""), Decimal(digits.replace(",", ".")).normalize()

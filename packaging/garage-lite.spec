@@ -36,20 +36,29 @@ DATA = [
     if path.is_file() and {"static", "locales", "manual"} & set(path.relative_to(ROOT).parts)
 ]
 
+PLAIN_BASES = {"ABC", "Enum", "IntEnum", "NamedTuple", "Protocol", "StrEnum", "TypedDict"}
+
 
 def lean_bytecode(name, path):
     """Compile one of our modules without what only a reader needs, and return the file's path.
 
-    That is the annotations of functions, and the docstrings of functions and modules. Unlike
-    `python -OO`, this keeps assertions, and the docstrings of classes: an error's is its message.
+    That is the annotations of functions and of a module's variables, and docstrings. Unlike
+    `python -OO`, this keeps assertions, and the docstring of a class that may be an error, because
+    it is that error's message.
     """
     tree = ast.parse(Path(path).read_bytes())
+    for index, node in enumerate(tree.body):
+        if isinstance(node, ast.AnnAssign) and node.value is not None:
+            tree.body[index] = ast.copy_location(ast.Assign([node.target], node.value), node)
     for node in ast.walk(tree):
         is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
         if is_function:
             node.returns = None
         elif isinstance(node, ast.arg):
             node.annotation = None
+        elif isinstance(node, ast.ClassDef) and ast.get_docstring(node) is not None:
+            if {ast.unparse(base) for base in node.bases} <= PLAIN_BASES:
+                node.body[0].value.value = "-"  # Without one, a dataclass would generate its own.
         if (is_function or node is tree) and ast.get_docstring(node) is not None:
             node.body[0] = ast.copy_location(ast.Pass(), node.body[0])
             if node is tree:  # Nothing may precede an import from __future__.

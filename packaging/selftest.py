@@ -269,8 +269,8 @@ def memory_mib(root: int, kind: bytes) -> float:
 
 def check_memory(root: int, kind: bytes, most: int) -> None:
     memory = memory_mib(root, kind)
-    print(f"{kind.decode()} {memory:.0f} MiB of {most}")
-    require(memory <= most, f"uses {memory:.0f} MiB, {most} are allowed ({kind.decode()})")
+    print(f"{kind.decode()} {memory:.1f} MiB of {most}")
+    require(memory <= most, f"uses {memory:.1f} MiB, {most} are allowed ({kind.decode()})")
 
 
 def free_ports() -> Ports:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from garage_lite.core.wire.pairing.wordlist import WORDS, new_phrase, normalize_phrase
+from garage_lite.core.wire.pairing.wordlist import all_words, new_phrase, normalize_phrase
 
 PASSPHRASE_WORDS: Final = 8
 """92 bits, because whoever stores a backup can try passphrases for years."""
@@ -32,7 +32,7 @@ def as_generated(text: str) -> str | None:
         )
         for word in normalize_phrase(_NUMBERING.sub(" ", text)).split()
     ]
-    is_generated = len(words) == PASSPHRASE_WORDS and all(word in WORDS for word in words)
+    is_generated = len(words) == PASSPHRASE_WORDS and all(word in all_words() for word in words)
     return " ".join(words) if is_generated else None
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable
+from functools import cache
 from typing import Final
 
 from garage_lite.core.text.normalize import plain, unquote
@@ -21,26 +22,31 @@ CONSONANTS: Final = "bdfgklmnprstvz"
 VOWELS: Final = "aiou"
 _SYLLABLES: Final = [consonant + vowel for consonant in CONSONANTS for vowel in VOWELS]
 _UNWANTED: Final = frozenset({"nazi", "puta", "puto", "bito", "bita", "pino", "foku", "koku"})
-WORDS: Final = [
-    first + second
-    for first in _SYLLABLES
-    for second in _SYLLABLES
-    if first != second and first + second not in _UNWANTED
-]
 PHRASE_WORDS: Final = 6
 """69 bits, which is too many to guess even without the slow hash that is applied to the phrase."""
 FINGERPRINT_WORDS: Final = 4
 _FINGERPRINT_DOMAIN: Final = b"garage-lite name"
 
 
+@cache
+def all_words() -> list[str]:
+    """Return every word. The list takes 200 kB, so it is built when it is first needed."""
+    return [
+        first + second
+        for first in _SYLLABLES
+        for second in _SYLLABLES
+        if first != second and first + second not in _UNWANTED
+    ]
+
+
 def new_phrase(random: Callable[[int], bytes], words: int = PHRASE_WORDS) -> str:
     """Generate a phrase of uniformly random words. `random(n)` returns n random bytes."""
-    limit = (1 << 16) - (1 << 16) % len(WORDS)
+    limit = (1 << 16) - (1 << 16) % len(all_words())
     chosen: list[str] = []
     while len(chosen) < words:
         number = int.from_bytes(random(2), "big")
         if number < limit:
-            chosen.append(WORDS[number % len(WORDS)])
+            chosen.append(all_words()[number % len(all_words())])
     return " ".join(chosen)
 
 
@@ -56,6 +62,6 @@ def fingerprint(key: bytes) -> str:
     number = int.from_bytes(digest, "big")
     words = []
     for _ in range(FINGERPRINT_WORDS):
-        number, index = divmod(number, len(WORDS))
-        words.append(WORDS[index])
+        number, index = divmod(number, len(all_words()))
+        words.append(all_words()[index])
     return " ".join(words)

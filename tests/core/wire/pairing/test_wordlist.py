@@ -5,7 +5,12 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 
-from garage_lite.core.wire.pairing.wordlist import WORDS, fingerprint, new_phrase, normalize_phrase
+from garage_lite.core.wire.pairing.wordlist import (
+    all_words,
+    fingerprint,
+    new_phrase,
+    normalize_phrase,
+)
 
 
 class SeededBytes:
@@ -20,9 +25,9 @@ class SeededBytes:
 
 
 def test_six_words_are_beyond_guessing() -> None:
-    assert len(set(WORDS)) == len(WORDS) and len(WORDS) ** 6 > 2**69
+    assert len(set(all_words())) == len(all_words()) and len(all_words()) ** 6 > 2**69
     seen = Counter(new_phrase(SeededBytes(), 30_000).split())
-    assert len(seen) > 0.99 * len(WORDS) and max(seen.values()) < 35, "none is favoured"
+    assert len(seen) > 0.99 * len(all_words()) and max(seen.values()) < 35, "none is favoured"
 
 
 def test_a_phrase_is_read_as_people_type_it() -> None:
