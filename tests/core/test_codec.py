@@ -12,6 +12,7 @@ from garage_lite.core.errors import StorageFailed
 from tests.core.model.rows import documents
 
 
+@pytest.mark.tier("medium")
 @given(st.integers(0, 100), st.lists(documents, max_size=4))
 def test_fields_come_back(tag: int, fields: list[object]) -> None:
     assert decode(encode(tag, fields), tag) == fields

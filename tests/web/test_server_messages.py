@@ -111,6 +111,7 @@ def test_every_reason_for_a_package_rollback_has_an_entry():
     assert installer_reasons() and installer_reasons() <= catalog("fr").keys()
 
 
+@pytest.mark.tier("medium")
 def test_every_entry_is_a_message_in_the_source():
     known = source_messages(SOURCE) | {os.strerror(number) for number in errno.errorcode}
     # The S3 client puts a host before a phrase, and the other server's own words after it.

@@ -219,6 +219,7 @@ async def test_parts_from_copies(w: World) -> None:
         (0, (PAGE_BLOCKS + 2) * BLOCK + 7, 0),
     ],
 )
+@pytest.mark.tier("medium")
 async def test_a_part_shares_all_blocks_that_its_range_does_not_cut(
     w: World, start: int, end: int, cut: int
 ) -> None:

@@ -52,6 +52,7 @@ def rows(stamp: VersionTimestamp, other: VersionTimestamp) -> list[Update]:
     "stamp",
     [VersionTimestamp(7, 0, OTHER), VersionTimestamp(7, 0, ONE), VersionTimestamp(3, 0, OTHER)],
 )
+@pytest.mark.tier("medium")
 def test_both_ways_give_one_record(stamp: VersionTimestamp, alone: bool) -> None:
     news = rows(stamp, OLD)
     for old in rows(OLD, stamp):

@@ -196,6 +196,7 @@ async def lose_rows(node, contents, tables):
 
 @pytest.mark.parametrize("tables", ["record", "both"])
 @pytest.mark.parametrize("lost", [KEPT[:1], KEPT[2:4], KEPT[-1:], KEPT], ids=len)
+@pytest.mark.tier("medium")
 def test_a_referenced_block_survives_the_loss_of_its_index_rows(tables, lost):
     async def scenario():
         node, worker = await with_garbage()
