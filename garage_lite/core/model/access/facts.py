@@ -8,6 +8,7 @@ it here, and authorizes the operation again.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final, Self
 
@@ -25,7 +26,7 @@ _OPTION_KEYS: Final = conditions.LOCK_KEYS | conditions.UPLOAD_HEADER_KEYS
 ACL: Final = "s3:x-amz-acl"
 
 
-class OperationFacts:
+class OperationFacts(ABC):
     """The `Facts` of an operation on one target. A value is computed only when it is asked for.
 
     A front end provides what its client sent by overriding the methods at the end.
@@ -143,9 +144,9 @@ class OperationFacts:
 
     # --- what the client sent
 
+    @abstractmethod
     def sent(self, key: str) -> Sequence[str] | None:
         """Return the values of a condition key that describes the client or one of its options."""
-        raise NotImplementedError
 
     def sent_tags(self) -> Tags | None:
         """Return the tags that the client sent, or None if they are not known yet."""
