@@ -11,6 +11,7 @@ quotas          admits writes to buckets that have a quota
 attributes      mutable attributes of a version, such as tags
 thumbnails      the thumbnails of versions
 lock/           enforcement of Object Lock
+one_block       reading a body that may fit one block, and choosing its path
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks

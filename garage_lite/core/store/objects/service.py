@@ -1,12 +1,13 @@
 """Object operations: put, head, read and delete. Independent of HTTP.
 
-A small object is one write of two rows. A larger object is streamed through a `DataWriter`
-(`writer.py`) and becomes visible with its final write, which on a single node may be its only one.
+A small object is one write of two rows. A larger object is stored in blocks (`one_block.py`) and
+becomes visible with its final write, which on a single node may be its only one.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.cluster.table.version_changes import Versions
@@ -45,6 +46,7 @@ from garage_lite.core.store.objects.delete import (
 from garage_lite.core.store.objects.delete_events import deletion_events
 from garage_lite.core.store.objects.lock import changes as object_lock
 from garage_lite.core.store.objects.lookup import find
+from garage_lite.core.store.objects.one_block import BlockPut, put_in_blocks
 from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.reader import (
     ByteStream,
@@ -151,50 +153,20 @@ class Objects:
                 request = request._replace(body=await reservation.cover(body, growth_at))
             return await self.put(request, reservation)
 
-    async def _put_in_blocks(
+    def _put_in_blocks(
         self,
         request: PutRequest,
         chunks: list[bytes],
         secret: _Secret,
         reservation: Reservation | None,
-    ) -> ObjectVersion:
+    ) -> Awaitable[ObjectVersion]:
         """Store the body as blocks. `chunks` is the part of the body that has already been read."""
-        body = request.body
         version_id, encryption, cipher = self._begin(secret)
-        data = DataId(version_id)
-        prefix = object_prefix(request.bucket.id, request.key)
-        async with (
-            self._tables.prefetch_clock(prefix) as above,
-            self._storage.data_writer(
-                request.bucket.id, data, body.digests, cipher, size=body.size
-            ) as writer,
-        ):
-            for chunk in chunks:
-                await writer.add(chunk)
-            chunks.clear()
-            while chunk := await body.read():
-                await writer.add(chunk)
-            digests = await writer.end()
-            checksum = body.finish(writer.size, digests)
-            version = self._version(
-                request,
-                version_id,
-                VersionKind.BLOCKS,
-                writer.size,
-                digests[MD5],
-                checksum,
-                encryption,
-            )
-            return await commit_version(
-                self._storage,
-                request.bucket,
-                request.key,
-                version,
-                commit=writer.commit,
-                condition=request.guard,
-                above=above,
-                reservation=reservation,
-            )
+        describe = partial(
+            self._version, request, version_id, VersionKind.BLOCKS, encryption=encryption
+        )
+        put = BlockPut(self._storage, request, DataId(version_id), cipher, reservation, describe)
+        return put_in_blocks(put, chunks)
 
     def _begin(self, secret: _Secret) -> tuple[VersionId, Encryption | None, SseCipher | None]:
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))

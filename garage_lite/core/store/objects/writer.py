@@ -80,7 +80,7 @@ from garage_lite.core.store.objects.hashing import (
     hash_batch,
     hash_serially,
 )
-from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.objects.memory_budget import MemoryBudget, Reservation
 from garage_lite.core.store.objects.quotas import Quotas
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
@@ -204,7 +204,7 @@ class DataWriter:
         """With several disks, batches are synced at once until one has been. A disk that fails only
         at the sync is thus found out while their content can still go to another one."""
         self._chunker = Chunker(storage.options.block_bytes)
-        self._reservation = storage.budget.reservation(self._cut)
+        self._reservation = storage.budget.reservation(self.cut)
         self._offset = 0
         self._batch: list[PlainBlock] = []
         """Complete blocks that wait for the rest of their batch."""
@@ -271,6 +271,19 @@ class DataWriter:
         await self._reservation.acquire(
             len(chunk), self._storage.options.block_bytes - self._chunker.held
         )
+        self.feed(chunk)
+        most = self._storage.options.blocks_in_flight
+        await self._wait_below(most, commits=most)
+
+    def take_over(self, reservation: Reservation, parts: Sequence[Buffer]) -> None:
+        """Begin the stream with bytes that were read under `reservation`, which it keeps."""
+        self._reservation.close()
+        self._reservation, reservation.let_go = reservation, self.cut
+        for part in parts:
+            self.feed(part)
+
+    def feed(self, chunk: Buffer) -> None:
+        """Append a chunk whose memory is already reserved."""
         for parts in self._chunker.feed(chunk):
             if not self._storage.tables.single_node:
                 self._begin_soon()
@@ -280,8 +293,6 @@ class DataWriter:
             elif self._batch_timer is None:
                 loop = asyncio.get_running_loop()
                 self._batch_timer = loop.call_later(_BATCH_WAIT_S, self._launch)
-        most = self._storage.options.blocks_in_flight
-        await self._wait_below(most, commits=most)
 
     async def share(self, page: Sequence[BlockEntry], overhead: int = 0) -> None:
         """Append up to PAGE_BLOCKS blocks that are already stored, and to which encryption has
@@ -292,7 +303,7 @@ class DataWriter:
         """
         if not page:
             return
-        self._cut()
+        self.cut()
         self._reservation.trim()
         self._offset += sum(block.size - overhead for block in page)
         if self._begun is None:
@@ -457,7 +468,7 @@ class DataWriter:
 
     # --- blocks
 
-    def _cut(self) -> None:
+    def cut(self) -> None:
         """End the current block and batch, because the stream has ended or other streams need the
         memory."""
         if parts := self._chunker.cut():
