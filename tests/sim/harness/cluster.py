@@ -370,6 +370,8 @@ class Cluster:
         """Clear all faults: heal the network, stop injecting disk errors, and start every node."""
         self.thaw()
         self.network.slowness.clear()
+        self.network.uplinks.clear()
+        self.network.downlinks.clear()
         self.network.link_conditions = LinkConditions()
         self.network.heal()
         for node in self.nodes:

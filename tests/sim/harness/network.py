@@ -8,6 +8,9 @@ delay. A partition may affect one direction or both. Bodies wait behind it and a
 or the connection breaks after a while, and those in flight may or may not have been delivered.
 Calls overtake each other if a node is slow to start them or to respond.
 
+A node can have an uplink that all its links share. It sends their bodies one after the other, as
+the router of a home does.
+
 A link is an ordered, authenticated stream, so it never duplicates a message. However, a caller may
 repeat a call if it got no response or if one of several nodes rejected it, and either attempt may
 arrive last. Some calls are therefore executed twice.
@@ -17,7 +20,8 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections import deque
+import math
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -244,6 +248,13 @@ class SimNetwork:
     link_conditions: LinkConditions = field(default_factory=LinkConditions)
     slowness: dict[NodeId, float] = field(default_factory=dict)
     """Extra one-way latency of a node's links, in seconds."""
+    uplinks: dict[NodeId, float] = field(default_factory=dict)
+    """The bytes per second that a node can send on all its links together."""
+    downlinks: dict[NodeId, float] = field(default_factory=dict)
+    """The bytes per second that a node can receive from each peer."""
+    uplink_bytes: Counter[NodeId] = field(default_factory=Counter)
+    """What each node has sent."""
+    _uplink_free_at: dict[NodeId, float] = field(default_factory=dict)
     _nodes: dict[NodeId, SimPeers] = field(default_factory=dict)
     _cut: set[tuple[NodeId, NodeId]] = field(default_factory=set)
     """Blocked directions, as (sender, receiver)."""
@@ -357,11 +368,22 @@ class SimNetwork:
         extra = 0.0
         if link_conditions.retransmission and random.random() < link_conditions.retransmission:
             extra += random.uniform(0.2, 1.0)
-        start = max(self.loop.time(), link.last_arrival - self._latency(link))
-        arrival = start + len(body) / link_conditions.bytes_per_second + self._latency(link) + extra
+        sent = self._through_uplink(link.here.node, len(body))
+        start = max(sent, link.last_arrival - self._latency(link))
+        rate = min(link_conditions.bytes_per_second, self.downlinks.get(link.peer, math.inf))
+        arrival = start + len(body) / rate + self._latency(link) + extra
         link.last_arrival = arrival = max(arrival, link.last_arrival + 1e-6)
         link.flying.append(body)  # several may be due in one iteration
         self.loop.call_at(arrival, self._arrive, link, context=_WIRE)
+
+    def _through_uplink(self, node: NodeId, size: int) -> float:
+        """Return the time at which `size` bytes have left a node."""
+        self.uplink_bytes[node] += size
+        if node not in self.uplinks:
+            return self.loop.time()
+        start = max(self.loop.time(), self._uplink_free_at.get(node, 0.0))
+        self._uplink_free_at[node] = start + size / self.uplinks[node]
+        return self._uplink_free_at[node]
 
     def _arrive(self, link: SimLink) -> None:
         link.waiting.append(link.flying.popleft())

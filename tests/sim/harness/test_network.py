@@ -304,3 +304,17 @@ def test_the_same_seed_gives_the_same_run() -> None:
 
     assert run(main(), 3) == run(main(), 3)
     assert run(main(), 3) != run(main(), 4)
+
+
+@simulated
+async def test_the_links_of_a_node_share_its_uplink() -> None:
+    net = Net()
+    await asyncio.sleep(1)
+    net.network.uplinks[A] = 100_000
+    start = net.loop.time()
+    await asyncio.gather(*(net.call(A, to, bytes(100_000)) for to in (B, C)))
+    assert 2 < net.loop.time() - start < 2.1
+    assert 200_000 < net.network.uplink_bytes[A] < 201_000
+    start = net.loop.time()
+    await net.call(B, C, bytes(100_000))
+    assert net.loop.time() - start < 0.1
