@@ -177,13 +177,13 @@ def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
 async def _buckets(api: Api) -> list[str]:
     return [
         name
-        for bucket in await api.call("ListBuckets")
+        for bucket in await api.list_all("ListBuckets")
         for name in bucket["globalAliases"] or [bucket["id"][:16]]
     ]
 
 
 async def _keys(api: Api) -> list[str]:
-    keys = await api.call("ListKeys")
+    keys = await api.list_all("ListKeys")
     return [word for key in keys for word in (key["id"], key["name"]) if " " not in word]
 
 

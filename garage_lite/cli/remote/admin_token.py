@@ -69,7 +69,7 @@ async def delete(context: Context, api: Api) -> None:
 
 async def delete_expired(context: Context, api: Api) -> None:
     tokens = await api.call("ListAdminTokens")
-    await delete_all_expired(context, api, tokens, "DeleteAdminToken", "token", "admin API tokens")
+    await delete_all_expired(context, api, tokens, "AdminToken", "token", "admin API tokens")
 
 
 def changed_scope(scope: list[str], wanted: str) -> list[str]:

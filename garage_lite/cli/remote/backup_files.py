@@ -133,7 +133,7 @@ def _progress_text(job: dict[str, Any]) -> str:
 async def _target_bucket(api: Api, name: str, saved_id: str | None) -> str:
     """Return the bucket that was backed up if it exists, else the one with the name, or a new
     one."""
-    buckets = await api.call("ListBuckets")
+    buckets = await api.list_all("ListBuckets")
     same = [each for each in buckets if each["id"] == saved_id]
     for each in same or [each for each in buckets if name in (each["id"], *each["globalAliases"])]:
         return str(each["id"])

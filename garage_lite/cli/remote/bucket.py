@@ -27,6 +27,7 @@ from garage_lite.cli.shell.tables import (
 )
 from garage_lite.core.model.cors import for_any_origin
 from garage_lite.core.model.setting_json import cors_json
+from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import parse_count, parse_duration_ms, parse_size
 
@@ -478,11 +479,16 @@ async def encryption(context: Context, api: Api) -> None:
 async def cleanup_uploads(context: Context, api: Api) -> None:
     invalid = "Invalid duration passed for --older-than parameter: "
     older_than_ms = parsed(parse_duration_ms, context.values["older_than"] or "1d", invalid)
-    for name in context.values["bucket"]:
-        bucket = (await api.find_bucket(name))["id"]
+
+    async def clean(bucket: str) -> str:
         body = {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
         deleted = (await api.call("CleanupIncompleteUploads", body))["uploadsDeleted"]
-        print(f"{short_id(bucket)}: {deleted or 'no'} uploads deleted")
+        return f"{short_id(bucket)}: {deleted or 'no'} uploads deleted"
+
+    names = [(name,) for name in context.values["bucket"]]
+    buckets = [(found["id"],) async for found in map_bounded(api.find_bucket, names)]
+    async for line in map_bounded(clean, buckets):
+        print(line)
 
 
 async def inspect_object(context: Context, api: Api) -> None:

@@ -7,7 +7,7 @@ import sys
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
 from garage_lite.cli.shell.tables import (
     Row,
     first_of,
@@ -78,20 +78,29 @@ async def delete(context: Context, api: Api) -> None:
 
 async def delete_expired(context: Context, api: Api) -> None:
     keys = await api.list_all("ListKeys")
-    await delete_all_expired(context, api, keys, "DeleteKey", "access key", "access keys")
+    await delete_all_expired(context, api, keys, "Key", "access key", "access keys")
 
 
 async def delete_all_expired(
-    context: Context, api: Api, rows: list[Any], operation: str, noun: str, plural: str
+    context: Context, api: Api, rows: list[Any], kind: str, noun: str, plural: str
 ) -> None:
-    """Delete the expired ones among the listed keys or tokens, if --yes was given."""
+    """Delete the expired ones among the listed keys or tokens, if --yes was given.
+
+    `kind` is what the names of the operations call them.
+    """
     expired = [row for row in rows if row["expired"]]
     context.require_yes(
         f"This would delete {len(expired)} {plural}, add the --yes flag to proceed."
     )
+    try:
+        expired = await api.call(f"DeleteExpired{kind}s") if expired else []
+        is_deleted = True
+    except UnknownOperation:  # An earlier release deletes one at a time.
+        is_deleted = False
     for row in expired:
         print(f"Deleting {noun} `{printable(row['name'])}` ({row['id']})")
-        await api.call(operation, {"id": row["id"]})
+        if not is_deleted:
+            await api.call(f"Delete{kind}", {"id": row["id"]})
     print(f"{len(expired)} {plural} have been deleted.")
 
 

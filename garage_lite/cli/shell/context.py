@@ -13,13 +13,17 @@ from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import ConfigError
 
 PAGE_ROWS: Final = 10_000
-"""Number of rows that Garage returns when a request sets no limit."""
+"""Rows in one page of a list. Such a page fits an RPC message."""
 CALL_SECONDS: Final = 60.0
 """Longer than a node's own timeout for calls to other nodes."""
 
 
 class CommandFailed(Exception):
     """The command failed. The message is shown to the user."""
+
+
+class UnknownOperation(CommandFailed):
+    """The node does not have the operation."""
 
 
 class Api:
@@ -56,15 +60,16 @@ class Api:
                 message += ". The node is older than this command: update it and restart it."
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""
-            raise CommandFailed(f"{prefix}{shown}: {message}") from error
+            kind = UnknownOperation if is_missing else CommandFailed
+            raise kind(f"{prefix}{shown}: {message}") from error
 
     async def list_all(self, operation: str) -> list[Any]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous
         page."""
-        rows: list[Any] = await self.call(operation)
+        rows: list[Any] = await self.call(operation, {"limit": PAGE_ROWS})
         more = len(rows)
         while more >= PAGE_ROWS:
-            page = await self.call(operation, {"offset": rows[-1]["id"]})
+            page = await self.call(operation, {"offset": rows[-1]["id"], "limit": PAGE_ROWS})
             rows += page[1:]
             more = len(page)
         return rows

@@ -34,6 +34,13 @@ class AccessKey:
     policy: Lww[str | None] = _NO_POLICY
     """The text of its identity policy."""
 
+    def aliases_by_bucket(self) -> dict[str, list[str]]:
+        """Return the local aliases by the id of their bucket, in hex."""
+        found: dict[str, list[str]] = {}
+        for name, target in self.local_aliases.items():
+            found.setdefault(target, []).append(name)
+        return found
+
     def expired(self, now_ms: int) -> bool:
         limit = self.expiration_ms.value
         return limit is not None and now_ms >= limit

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.crdt import Lww, LwwMap
@@ -22,13 +24,10 @@ from garage_lite.core.store.catalog.bucket_rows import (
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.names import check_access_key, new_key_id, new_secret
-from garage_lite.core.store.catalog.transactions import write_edit
+from garage_lite.core.store.catalog.transactions import in_records, write_edit
 from garage_lite.core.table.schema import Update, View
 
 _MATCHES_SHOWN: Final = 10
-_BUCKETS_PER_RECORD: Final = 500
-"""Bucket rows updated per WAL record when a key is deleted. This stays far below the maximum record
-size."""
 
 
 class AccessKeys:
@@ -133,21 +132,41 @@ class AccessKeys:
 
     async def delete(self, key_id: str) -> None:
         """Revoke the key, then remove its permissions and local aliases from all buckets."""
+        await self._change(key_id, _revoked)
+        await self._remove_from_buckets({key_id})
 
-        def edit(view: View, stamp: int) -> list[Update]:
-            key = _with_policy(stored_key(view, key_id), None, stamp)
-            return [key_update(replace(key, secret="", deleted=True))]
+    async def delete_expired(self) -> list[AccessKey]:
+        """Delete the expired keys, and return them."""
+        now_ms = self._clock.now_ms()
+        return await self.delete_matching(lambda key: key.expired(now_ms))
 
-        await write_edit(self._tables, edit)
-        held = [bucket for bucket in self._catalog.buckets() if _mentions(bucket, key_id)]
-        for start in range(0, len(held), _BUCKETS_PER_RECORD):
-            await self._remove_from_buckets(key_id, held[start : start + _BUCKETS_PER_RECORD])
+    async def delete_matching(self, matches: Callable[[AccessKey], bool]) -> list[AccessKey]:
+        """Delete the keys that match, with one write for many, and return them."""
+        deleted: dict[str, AccessKey] = {}
 
-    async def _remove_from_buckets(self, key_id: str, held: Sequence[Bucket]) -> None:
-        def edit(view: View, stamp: int) -> list[Update]:
-            return [bucket_update(_mentions_removed(bucket, key_id, stamp)) for bucket in held]
+        def edit(ids: Sequence[str], view: View, stamp: int) -> list[Update]:
+            updates = []
+            for key_id in ids:
+                deleted.pop(key_id, None)
+                with suppress(NoSuchAccessKey):  # deleted concurrently
+                    if matches(key := stored_key(view, key_id)):
+                        deleted[key_id] = key
+                        updates.append(key_update(_revoked(key, stamp)))
+            return updates
 
-        await write_edit(self._tables, edit)
+        found = [key for key in self._catalog.access_keys() if matches(key)]
+        for some in in_records(found, lambda key: len(_revoked(key, 0).encode())):
+            await write_edit(self._tables, partial(edit, [key.id for key in some]))
+        await self._remove_from_buckets(set(deleted))
+        return list(deleted.values())
+
+    async def _remove_from_buckets(self, ids: set[str]) -> None:
+        def edit(held: Sequence[Bucket], view: View, stamp: int) -> list[Update]:
+            return [bucket_update(_mentions_removed(bucket, ids, stamp)) for bucket in held]
+
+        held = [bucket for bucket in self._catalog.buckets() if _mentioned(bucket) & ids]
+        for some in in_records(held, lambda each: len(_mentions_removed(each, ids, 0).encode())):
+            await write_edit(self._tables, partial(edit, some))
 
     def find(self, pattern: str) -> AccessKey:
         """Find a key by an operator's search pattern, using Garage's rule.
@@ -176,19 +195,22 @@ def _with_policy(key: AccessKey, text: str | None, stamp: int) -> AccessKey:
     return key if key.policy.value == text else replace(key, policy=key.policy.set(text, stamp))
 
 
-def _mentions(bucket: Bucket, key_id: str) -> bool:
-    named = any(owner == key_id for owner, _ in local_aliases_of(bucket))
-    return named or bucket.keys.get(key_id) is not None
+def _revoked(key: AccessKey, stamp: int) -> AccessKey:
+    return replace(_with_policy(key, None, stamp), secret="", deleted=True)
 
 
-def _mentions_removed(bucket: Bucket, key_id: str, stamp: int) -> Bucket:
-    """Return a row that removes all references to the key when merged into the bucket row.
+def _mentioned(bucket: Bucket) -> set[str]:
+    """Return the keys that have a permission on the bucket or a local alias for it."""
+    return {key_id for key_id, _ in (*bucket.keys.items(), *local_aliases_of(bucket))}
+
+
+def _mentions_removed(bucket: Bucket, ids: set[str], stamp: int) -> Bucket:
+    """Return a row that removes all references to the keys when merged into the bucket row.
 
     The row contains nothing else, so that a thousand of them fit in one WAL record.
     """
-    names: LwwMap[bool] = LwwMap()
-    for owner, name in local_aliases_of(bucket):
-        if owner == key_id:
-            names = names.set(f"{owner}:{name}", None, stamp)
-    rights: LwwMap[int] = LwwMap().set(key_id, None, stamp)
+    aliases = [f"{owner}:{name}" for owner, name in local_aliases_of(bucket) if owner in ids]
+    removed: Lww[Any] = Lww(stamp, None)
+    names = LwwMap(dict.fromkeys(aliases, removed))
+    rights = LwwMap(dict.fromkeys(_mentioned(bucket) & ids, removed))
     return Bucket(bucket.id, bucket.created_ms, local_aliases=names, keys=rights)

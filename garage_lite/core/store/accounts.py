@@ -300,8 +300,7 @@ class Accounts:
     async def delete(self, account: Account) -> None:
         """Delete the account and its keys. Its buckets and files stay."""
         await self.change(account, lambda now, _: Account(now.name, now.created_us, True))
-        for key in self._catalog.keys_of(account.id):
-            await self._keys.delete(key.id)
+        await self._keys.delete_matching(lambda key: key.account == account.id)
 
     def new_invitation(self) -> tuple[str, list[Any]]:
         """Return a code, and the setting `invitation` that accepts it."""

@@ -7,7 +7,9 @@ import re
 from base64 import urlsafe_b64encode
 from collections import OrderedDict
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from blake3 import blake3
@@ -20,7 +22,7 @@ from garage_lite.core.model.admin_tokens import EVERYTHING, AdminToken
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.catalog.transactions import write_edit
+from garage_lite.core.store.catalog.transactions import in_records, write_edit
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.table.schema import Update, View
 
@@ -113,6 +115,25 @@ class AdminTokens:
             return [_update(replace(_stored(view, token_id), hashed="", deleted=True))]
 
         await write_edit(self._tables, edit)
+
+    async def delete_expired(self) -> list[AdminToken]:
+        """Delete the expired tokens, with one write for many, and return them."""
+        now_ms, deleted = self._clock.now_ms(), dict[str, AdminToken]()
+
+        def edit(ids: Sequence[str], view: View, stamp: int) -> list[Update]:
+            updates = []
+            for token_id in ids:
+                deleted.pop(token_id, None)
+                with suppress(NoSuchAdminToken):  # deleted concurrently
+                    if (token := _stored(view, token_id)).expired(now_ms):
+                        deleted[token_id] = token
+                        updates.append(_update(replace(token, hashed="", deleted=True)))
+            return updates
+
+        expired = [token for token in self._catalog.admin_tokens() if token.expired(now_ms)]
+        for some in in_records(expired, lambda token: len(token.encode())):
+            await write_edit(self._tables, partial(edit, [token.id for token in some]))
+        return list(deleted.values())
 
     def find(self, pattern: str) -> AdminToken:
         """Return the only token whose id starts with `pattern` or whose name equals `pattern`.

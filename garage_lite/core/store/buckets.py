@@ -616,6 +616,13 @@ class Buckets:
         """Return the bucket's usage counters."""
         return await read_counters(self._tables, bucket_id)
 
+    async def counters_of(self, buckets: Sequence[BucketId]) -> dict[BucketId, Counters]:
+        """Return the usage counters of any number of buckets, in one round trip. Raises
+        QuorumNotReached."""
+        from garage_lite.core.cluster.table.counters import read_many_counters
+
+        return await read_many_counters(self._tables, buckets)
+
     def admit_setting(self, size: int) -> None:
         """Raise DiskFull unless a client may add `size` bytes to the settings of a bucket."""
         self._tables.replica.admit_setting(size)

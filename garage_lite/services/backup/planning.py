@@ -14,7 +14,7 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening import free_bytes
 from garage_lite.services.backup.repository.root import Root
 from garage_lite.services.backup.rotation import remember_passphrase, with_disk
-from garage_lite.services.backup.sizes import bucket_bytes
+from garage_lite.services.backup.sizes import bucket_sizes
 
 log = logging.getLogger(__name__)
 
@@ -69,8 +69,8 @@ class Plan:
     async def _shortage(self, location: Location, root: Root, out: set[bytes]) -> tuple[int, ...]:
         if (free := await free_bytes(self._known.host, location)) is None:
             return ()
-        buckets = self._known.node.buckets
-        size = sum([await bucket_bytes(buckets, e.id) for e in self._buckets if e.id not in out])
+        ids = (each.id for each in self._buckets if each.id not in out)
+        size = sum((await bucket_sizes(self._known.node.buckets, ids)).values())
         size -= max((each.summary.object_bytes for each in root.generations), default=0)
         return (size, free) if size > free else ()
 

@@ -32,7 +32,7 @@ def space_factor(retention: Iterable[int], interval_s: int, change: float = DAIL
     return round(1 + change * (history_days(retention, interval_s) + REPLACED_DAYS), 1)
 
 
-async def bucket_bytes(buckets: Buckets, bucket: bytes) -> int:
-    """Return the size of a bucket's versions and open uploads. Raises QuorumNotReached."""
-    counters = await buckets.counters(BucketId(bucket))
-    return counters.total_bytes + counters.part_bytes
+async def bucket_sizes(buckets: Buckets, ids: Iterable[bytes]) -> dict[bytes, int]:
+    """Return the size of each bucket's versions and open uploads. Raises QuorumNotReached."""
+    found = await buckets.counters_of([BucketId(each) for each in ids])
+    return {bucket: each.total_bytes + each.part_bytes for bucket, each in found.items()}

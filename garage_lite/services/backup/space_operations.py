@@ -19,7 +19,7 @@ async def estimate(context: AdminContext, fields: AdminFields) -> Any:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     from garage_lite.services.backup.left_out import BucketChanges, choose, own_buckets
     from garage_lite.services.backup.repository.retention import Retention
-    from garage_lite.services.backup.sizes import bucket_bytes, space_factor
+    from garage_lite.services.backup.sizes import bucket_sizes, space_factor
 
     address, changes = (
         fields.optional_text("destination") or "",
@@ -30,8 +30,9 @@ async def estimate(context: AdminContext, fields: AdminFields) -> Any:
     schedule = schedule or BackupSchedule("", INTERVAL_SECONDS_DEFAULT, 0, retention=Retention())
     own, buckets, total = own_buckets(context.catalog.buckets()), [], 0
     left_out = choose(own, schedule.left_out, changes)
+    sizes = await bucket_sizes(context.buckets, (each.id for each in own))
     for each in sorted(own, key=lambda each: each.label):
-        size, is_out = await bucket_bytes(context.buckets, each.id), each.id in left_out
+        size, is_out = sizes[each.id], each.id in left_out
         buckets.append(
             {"id": each.id.hex(), "name": each.label, "bytes": size, "isLeftOut": is_out}
         )

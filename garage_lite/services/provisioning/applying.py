@@ -49,9 +49,9 @@ class Applier:
 
     async def run(self, wanted: Declaration) -> None:
         self.problems += wanted.problems
-        buckets = await self._call("ListBuckets", {"limit": 10**9})
+        buckets = await self._call("ListBuckets", {})
         self._buckets = {name: each for each in buckets for name in each["globalAliases"]}
-        self._key_ids = {each["id"] for each in await self._call("ListKeys", {"limit": 10**9})}
+        self._key_ids = {each["id"] for each in await self._call("ListKeys", {})}
         accounts = {folded(each["name"]) for each in await self._call("ListAccounts", {})}
         for bucket in wanted.buckets:
             with self._entry(f"The bucket {bucket.name}"):

@@ -137,8 +137,7 @@ def _node_rows(context: AdminContext, language: str) -> dict[str, str]:
 async def _stored_rows(context: AdminContext, language: str) -> dict[str, str]:
     rows = {"buckets": str(len(context.catalog.buckets()))}
     totals = await stored_totals(context)
-    if totals is not None:
-        rows["objects"] = f"{totals.objects} ({size_text(language, totals.total_bytes)})"
+    rows["objects"] = f"{totals.objects} ({size_text(language, totals.total_bytes)})"
     if (limit := context.blocks.files.space.limit) is not None:
         rows["limit"] = size_text(language, limit)
     for name, space in zip(("data_disks", "metadata_disk"), await context.spaces(), strict=True):

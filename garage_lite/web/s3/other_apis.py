@@ -6,6 +6,7 @@ because `mc stat` hides that error and prints zeros.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from contextlib import suppress
@@ -141,13 +142,18 @@ async def _usage(context: S3Context, verifier: Verifier, request: S3Request) -> 
     request.scope, request.key, request.query = Scope.BUCKET, b"", {}
     authenticate(context, verifier, request)
     request.normalize()
-    identity, usage = request.identity, {}
-    for bucket in list(context.catalog.buckets()):
-        for name in names_of(bucket, request.access_key):
+    identity, local, listed = request.identity, request.access_key.aliases_by_bucket(), {}
+    for bucket in context.catalog.buckets():
+        await asyncio.sleep(0)
+        for name in names_of(bucket, local):
             request.bucket_name, request.identity = name, identity
             with suppress(AccessDenied, NoSuchBucket):
                 authorize(context, request)
-                counters = await context.buckets.counters(request.bucket.id)
-                usage[name] = {"size": counters.total_bytes, "objectsCount": counters.objects}
+                listed[name] = request.bucket.id
+    counters = await context.buckets.counters_of(list(listed.values()))
+    usage = {
+        name: {"size": counters[each].total_bytes, "objectsCount": counters[each].objects}
+        for name, each in listed.items()
+    }
     now = iso_date(context.clock.now_ms())
     return _json_response(200, {"lastUpdate": now, "bucketsUsageInfo": usage})

@@ -307,6 +307,9 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     block = blake3(bytes(1 << 20)).hexdigest()
     assert (await answers.here("GetBlockInfo", {"blockHash": block}))["refcount"] == 1
     await answers.do("DeleteKey", {"id": key})
+    for kind in ("Key", "AdminToken"):
+        await answers.do(f"Create{kind}", {"expiration": "1971-01-01T00:00:00Z"})
+        assert await answers.do(f"DeleteExpired{kind}s")
     await answers.do("DeleteBucket", {"id": (await answers.do("CreateBucket", {}))["id"]})
 
 

@@ -9,6 +9,7 @@ ADMIN_OPERATIONS = """
     CleanupIncompleteUploads ClusterLayoutSkipDeadNodes CompactMetadata ConfirmBackupPassphrase
     EndTrialRestore ChangeBackupPassphrase ConnectClusterNodes CreateAccount CreateAdminToken
     CreateMetadataSnapshot CreateMirror CreateRecoveryKit CreateVault DeleteAccount DeleteAdminToken
+    DeleteExpiredAdminTokens DeleteExpiredKeys
     DeleteBucketPolicy DeleteDynamicDns DeleteHttpsSettings DeleteMirror DeleteNotificationTarget
     DenyBucketAccount DenyBucketKey GetAccountInfo GetAdminTokenInfo GetAlertSettings
     GetBackupStatus GetBlockInfo GetBucketPolicy GetClusterHealth GetClusterLayout

@@ -328,6 +328,10 @@ class TableCoordinator:
         layout.on_change(self._choose)
         self._choose()
 
+    @property
+    def cluster(self) -> Cluster:
+        return self._cluster
+
     def connected_nodes(self) -> Iterable[NodeId]:
         return self._cluster.peers.connected()
 

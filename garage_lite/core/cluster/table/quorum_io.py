@@ -197,14 +197,15 @@ class QuorumRows:
                 await self.push_rows(lookup, node, pushed_rows)
             if node == self._cluster.node:
                 return await self._rows.read(op, *own)
-            return await self._read_at(node, payload)
+            return await self.read_at(node, payload)
 
         outcome = await self._calls.read(readers, send, known)
         if outcome.verdict() is not QuorumResult.DONE:
             _fail(outcome)
         return outcome.responses
 
-    async def _read_at(self, node: NodeId, payload: list[Any]) -> ReadResponse:
+    async def read_at(self, node: NodeId, payload: list[Any]) -> ReadResponse:
+        """Send one `rows/read` request to a peer. Raises RPC errors."""
         reply = await self._cluster.call(node, READ, payload, timeout=DEADLINE_SECONDS)
         match reply.payload:
             case [

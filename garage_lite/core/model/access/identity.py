@@ -6,7 +6,7 @@ with those of the bucket. The policy of an account's key only narrows what the a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from typing import Final
@@ -21,9 +21,9 @@ from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.settings import binding_policy, is_restricted
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.variables import USER_ID, USERNAME
-from garage_lite.core.model.access.wildcard import Patterns
+from garage_lite.core.model.access.wildcard import Patterns, literal_start
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.accounts import Account, Level
+from garage_lite.core.model.accounts import Account, AccountGrant, Level
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 
 LEVEL_ACTIONS: Final = {
@@ -34,6 +34,8 @@ LEVEL_ACTIONS: Final = {
 }
 _EVERYTHING: Final = Statement(False, False, frozenset(), ALL, True, Patterns("*"))
 _SHOWS_BUCKET: Final = actions.ALL - {actions.GET_LOCATION}
+
+_BucketsByStart = Callable[[str], Iterable[BucketId]]
 
 
 class _Narrowed(Policy):
@@ -71,7 +73,7 @@ class _Narrowed(Policy):
 class Identity:
     """An account, a key, or a key with its account. It is valid until one of those rows changes."""
 
-    __slots__ = ("_policies", "account", "id", "key", "name")
+    __slots__ = ("_local", "_policies", "account", "id", "key", "name")
 
     def __init__(self, key: AccessKey | None, account: Account | None) -> None:
         own = key or account
@@ -82,6 +84,7 @@ class Identity:
         self.name = own.id if account is None else account.name
         """The value of `aws:username`. As in MinIO, that of a key without an account is its id."""
         self._policies: dict[BucketId, tuple[Bucket, Policy]] = {}
+        self._local = {} if key is None else key.aliases_by_bucket()
 
     def policy(self, bucket: Bucket) -> Policy:
         """Return all statements that decide this identity's requests in the bucket."""
@@ -132,6 +135,25 @@ class Identity:
         lists = (self._own(bucket), self._limit(self._names(bucket)))
         return all(each is None or _gives_something(each) for each in lists)
 
+    def reach(self, find: _BucketsByStart, every: Collection[BucketId]) -> Collection[BucketId]:
+        """Return the buckets that it may see, and possibly more, apart from those that it sees by a
+        local alias. `find` returns the buckets whose resources can begin with a text."""
+
+        def named(text: str | None) -> Collection[BucketId]:
+            statements = () if text is None else _parsed(text, self.name)
+            gives = [each for each in statements if not each.deny and each.actions & _SHOWS_BUCKET]
+            starts = {start for each in gives for start in _resource_starts(each.objects)}
+            if "" in starts or any(each.not_resource for each in gives):
+                return every
+            return {bucket for start in starts for bucket in find(start)}
+
+        if (account := self.account) is None:
+            return named(self._key_policy)
+        own = every if account.is_admin else named(account.policy)
+        if own is not every:
+            own = {*own, *_GRANTS.of(account)}
+        return own if self._key_policy is None else min(own, named(self._key_policy), key=len)
+
     def folders(self, bucket: Bucket) -> list[str]:
         """Return the folders in which something was given to it. "" is the whole bucket."""
         found = _folders(self._own(bucket))
@@ -160,16 +182,13 @@ class Identity:
         return Policy(statements) if limit is None else _Narrowed(statements, Policy(limit))
 
     def _names(self, bucket: Bucket) -> list[str]:
-        local = () if self.key is None else self.key.local_aliases.items()
-        names = [name for name, target in local if target == bucket.id.hex()]
-        return names + [name for name, _ in bucket.aliases.items()]
+        return self._local.get(bucket.id.hex(), []) + [name for name, _ in bucket.aliases.items()]
 
     def _own(self, bucket: Bucket) -> list[Statement]:
-        grants = () if self.account is None else self.account.grants()
+        grants = () if self.account is None else _GRANTS.of(self.account).get(bucket.id, ())
         return self._of_names(self._names(bucket)) + [
             replace(each, key_ids=frozenset([self.id]))
             for grant in grants
-            if grant.bucket == bucket.id
             for each in _of_grant(bucket, grant.folder, grant.level)
         ]
 
@@ -197,6 +216,13 @@ class Identity:
             return () if policy is None else policy.statements
         # A key that the policy names would get more than its account.
         return [each for each in policy.statements if each.deny or not each.named_keys]
+
+
+def _resource_starts(resources: Patterns) -> Iterator[str]:
+    """Yield the text before each pattern's first wildcard. A plain bucket name gets its slash."""
+    for text in resources.texts:
+        start = literal_start(text)
+        yield f"{start}/" if start == text else start
 
 
 def _variables(name: str) -> dict[str, str]:
@@ -265,4 +291,21 @@ class _Caches:
         self._bytes += size
 
 
+class _Grants:
+    """The grants of the account that was used last, by bucket. A list of buckets asks for each."""
+
+    def __init__(self) -> None:
+        self._account: Account | None = None
+        self._by_bucket: dict[BucketId, list[AccountGrant]] = {}
+
+    def of(self, account: Account) -> dict[BucketId, list[AccountGrant]]:
+        if account is not self._account:
+            found: dict[BucketId, list[AccountGrant]] = {}
+            for grant in account.grants():
+                found.setdefault(grant.bucket, []).append(grant)
+            self._account, self._by_bucket = account, found
+        return self._by_bucket
+
+
 _CACHES: Final = _Caches()
+_GRANTS: Final = _Grants()

@@ -2,6 +2,7 @@
 keys, accounts, admin tokens and settings.
 
     cache             in-memory copy of the catalog
+    key_index         the buckets that concern each access key, for lists of keys
     transactions      optimistic read-modify-write, with Paxos for global aliases
     bucket_rows       rows for bucket aliases and permissions
     account_rows      rows for accounts and the buckets that they create

@@ -12,7 +12,7 @@ something does not exist.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -220,13 +220,13 @@ class CatalogCache:
         alive = (bucket for bucket in self._buckets.values() if not bucket.deleted)
         return sorted(alive, key=lambda bucket: bucket.id)
 
-    def buckets_of(self, access_key_id: str) -> list[Bucket]:
+    def buckets_of(self, access_key_id: str, among: Iterable[Bucket] | None = None) -> list[Bucket]:
         """Return the buckets for which the key has a permission or a local alias, sorted by id."""
         key = self.key(access_key_id)
         named = {target for _, target in key.local_aliases.items()} if key else set()
         return [
             bucket
-            for bucket in self.buckets()
+            for bucket in (self.buckets() if among is None else among)
             if bucket.keys.get(access_key_id) or bucket.id.hex() in named
         ]
 
@@ -291,11 +291,8 @@ class CatalogCache:
 
     def settings(self, prefix: str) -> dict[str, Any]:
         """Return the settings whose names start with `prefix`. The caller must not mutate them."""
-        return {
-            name: found.value.value
-            for name, found in sorted(self._cluster_settings.items())
-            if name.startswith(prefix) and found.value.value is not None
-        }
+        names = sorted([name for name in self._cluster_settings if name.startswith(prefix)])
+        return {name: value for name in names if (value := self.setting(name)) is not None}
 
     def setting_lock(self, name: str) -> asyncio.Lock:
         """Return the lock for a setting that only this node writes. In a cluster, one of two

@@ -17,12 +17,20 @@ queries its peers.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, TypeVar
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import NotFound
+from garage_lite.core.limits import TRANSACTION_BYTES_MAX
 from garage_lite.core.table.cas import Edit
 from garage_lite.core.table.schema import Update
+
+T = TypeVar("T")
+
+_ROWS_PER_RECORD: Final = 500
+_BYTES_PER_RECORD: Final = TRANSACTION_BYTES_MAX // 4
+"""This leaves room for the keys and timestamps of the rows."""
 
 
 async def write_edit(tables: TableCoordinator, edit: Edit, *, new: bool = False) -> None:
@@ -44,6 +52,21 @@ async def write_edit(tables: TableCoordinator, edit: Edit, *, new: bool = False)
         await tables.settings.settle(changes)
     elif not tables.settings.receives_writes or not _is_stored_locally(tables, changes):
         await tables.settings.refresh()
+
+
+def in_records(items: Iterable[T], row_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+    """Split the items of a large change, each of which is one row, into those of one edit each."""
+    part: list[T] = []
+    size = 0
+    for item in items:
+        more = row_bytes(item)
+        if part and (len(part) == _ROWS_PER_RECORD or size + more > _BYTES_PER_RECORD):
+            yield part
+            part, size = [], 0
+        part.append(item)
+        size += more
+    if part:
+        yield part
 
 
 def _is_stored_locally(tables: TableCoordinator, changes: Sequence[Update]) -> bool:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from itertools import islice
+import asyncio
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NoSuchAccessKey
@@ -29,9 +30,8 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
-LIST_MAX: Final = 10_000
-"""Default limit of a list request."""
-INFO_LIST_MAX: Final = 1000
+ROWS_PER_YIELD: Final = 200
+"""Rows of a plain list that are built before other requests get their turn."""
 _GRANTS_ACCESS: Final = "AllowBucketKey"
 """The scope that a token also needs to give a key an account or a policy."""
 _RIGHTS: Final = {"read": Permission.READ, "write": Permission.WRITE, "owner": Permission.OWNER}
@@ -49,31 +49,51 @@ class _Changes(NamedTuple):
 
 @reads("ListKeys", "offset", "limit")
 async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
-    now_ms = context.clock.now_ms()
-    return [
-        {
-            "id": key.id,
-            "name": key.name.value,
-            "created": format_date(key.created_ms),
-            "expiration": format_optional_date(key.expiration_ms.value),
-            "expired": key.expired(now_ms),
-            **({"account": row_name(key.account)} if key.account else {}),
-        }
-        for key in _page(context, fields, LIST_MAX)
-    ]
+    now_ms, shown = context.clock.now_ms(), []
+    for number, key in enumerate(_page(context, fields)):
+        if number % ROWS_PER_YIELD == 0:
+            await asyncio.sleep(0)
+        shown.append(
+            {
+                "id": key.id,
+                "name": key.name.value,
+                "created": format_date(key.created_ms),
+                "expiration": format_optional_date(key.expiration_ms.value),
+                "expired": key.expired(now_ms),
+                **({"account": row_name(key.account)} if key.account else {}),
+            }
+        )
+    return shown
 
 
 @reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
 async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
-    return [key_json(context, key) for key in _page(context, fields, INFO_LIST_MAX)]
+    return await keys_json(context, _page(context, fields))
 
 
-def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[AccessKey]:
-    offset = fields.optional_text("offset") or ""
-    limit = fields.query_number("limit")
+def _page(context: AdminContext, fields: AdminFields) -> list[AccessKey]:
+    page = page_of_keys(context.catalog.access_keys(), fields)
     fields.end()
-    found = (key for key in context.catalog.access_keys() if key.id >= offset)
-    return list(islice(found, limit_default if limit is None else limit))
+    return page
+
+
+def page_of_keys(keys: Sequence[AccessKey], fields: AdminFields) -> list[AccessKey]:
+    """Apply a request's `offset` and `limit` to keys that are sorted by id."""
+    offset, limit = fields.optional_text("offset") or "", fields.query_number("limit")
+    return [key for key in keys if key.id >= offset][:limit]
+
+
+async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[dict[str, Any]]:
+    """Return `key_json` of each key. One that is deleted meanwhile stays, because a short page
+    would end the caller's list."""
+    from garage_lite.core.store.catalog.key_index import KeyIndex
+
+    index, shown = await KeyIndex.build(context.catalog), []
+    for listed in keys:
+        await asyncio.sleep(0)
+        key = context.catalog.key(listed.id) or listed
+        shown.append(key_json(context, key, buckets=index.candidates(key)))
+    return shown
 
 
 @reads(
@@ -164,6 +184,11 @@ async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
     await context.keys.delete(key.id)
 
 
+@changes("DeleteExpiredKeys", body=Body.NONE, password=False)
+async def delete_expired_keys(context: AdminContext, fields: AdminFields) -> Any:
+    return [{"id": key.id, "name": key.name.value} for key in await context.keys.delete_expired()]
+
+
 async def _read_identity(context: AdminContext, fields: AdminFields) -> dict[str, Any]:
     """Read the last members of a request for a new key: its account and its policy."""
     name, policy = fields.optional_text("account"), read_policy(context, fields)
@@ -195,7 +220,7 @@ def policy_json(text: str | None) -> dict[str, Any]:
     return {"policy": text, "unusedActions": unused_actions(text)}
 
 
-def _identity_json(context: AdminContext, key: AccessKey) -> dict[str, Any]:
+def _identity_json(context: AdminContext, key: AccessKey, buckets: list[Bucket]) -> dict[str, Any]:
     shown, account = policy_json(key.policy.value), context.catalog.account(key.account)
     if key.account:
         shown["account"] = row_name(key.account) if account is None else account.name
@@ -204,7 +229,7 @@ def _identity_json(context: AdminContext, key: AccessKey) -> dict[str, Any]:
     identity = context.catalog.identity(key.id)
     shown["identityBuckets"] = [
         {**bucket_names(bucket), "prefix": folder}
-        for bucket in context.catalog.buckets()
+        for bucket in buckets
         if identity.sees(bucket)
         for folder in identity.folders(bucket) or [""]
     ]
@@ -219,7 +244,16 @@ def existing_key(context: AdminContext, key_id: str) -> AccessKey:
     return key
 
 
-def key_json(context: AdminContext, key: AccessKey, *, show_secret: bool = False) -> dict[str, Any]:
+def key_json(
+    context: AdminContext,
+    key: AccessKey,
+    *,
+    show_secret: bool = False,
+    buckets: list[Bucket] | None = None,
+) -> dict[str, Any]:
+    """If `buckets` is given, no other bucket concerns the key."""
+    buckets = context.catalog.buckets() if buckets is None else buckets
+    has_identity = context.catalog.key(key.id) and (key.account or key.policy.value is not None)
     shown: dict[str, Any] = {
         "accessKeyId": key.id,
         "created": format_date(key.created_ms),
@@ -229,35 +263,36 @@ def key_json(context: AdminContext, key: AccessKey, *, show_secret: bool = False
     }
     if show_secret:
         shown["secretAccessKey"] = key.secret
-    if key.account or key.policy.value is not None:
-        shown |= _identity_json(context, key)
-    if presets := _presets_json(context, key):
+    if has_identity:
+        shown |= _identity_json(context, key, buckets)
+    if presets := _presets_json(key, buckets):
         shown["presets"] = presets
     others = [
         {**bucket_names(bucket), "access": kinds}
-        for bucket in context.catalog.buckets()
+        for bucket in buckets
         if key.id in (stored_text(bucket) or "") or names_key(bucket, key.id)
         if (kinds := other_access(bucket).get(key.id))
     ]
     if others:
         shown["policyBuckets"] = others
     creates = key.create_bucket.value
-    if key.account and "disabled" not in shown:
+    if has_identity and key.account and "disabled" not in shown:
         creates = context.catalog.identity(key.id).creates_buckets
+    own, local = context.catalog.buckets_of(key.id, buckets), key.aliases_by_bucket()
     return shown | {
         "permissions": {"createBucket": creates},
-        "buckets": [_bucket_json(bucket, key) for bucket in context.catalog.buckets_of(key.id)],
+        "buckets": [_bucket_json(bucket, key, local) for bucket in own],
     }
 
 
-def _presets_json(context: AdminContext, key: AccessKey) -> list[dict[str, Any]]:
+def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[dict[str, Any]]:
     return [
         {
             **bucket_names(bucket),
             **access_json(grant.access),
             "prefix": format_prefix(grant.prefix) if grant.prefix else None,
         }
-        for bucket in context.catalog.buckets()
+        for bucket in buckets
         if names_key(bucket, key.id)
         for grant in grants_of(bucket)
         if grant.key_id == key.id
@@ -275,13 +310,11 @@ def bucket_names(bucket: Bucket) -> dict[str, str]:
     return {"bucketId": bucket.id.hex(), "bucketName": name}
 
 
-def _bucket_json(bucket: Bucket, key: AccessKey) -> dict[str, Any]:
+def _bucket_json(bucket: Bucket, key: AccessKey, local: dict[str, list[str]]) -> dict[str, Any]:
     return {
         "id": bucket.id.hex(),
         "globalAliases": [name for name, _ in bucket.aliases.items()],
-        "localAliases": [
-            name for name, target in key.local_aliases.items() if target == bucket.id.hex()
-        ],
+        "localAliases": local.get(bucket.id.hex(), []),
         "permissions": permissions_json(bucket.permissions_of(key.id)),
     }
 

@@ -34,7 +34,11 @@ _FULL_ACCESS: Final = "CreateAdminToken"
 
 @reads("ListAccounts")
 async def list_accounts(context: AdminContext, fields: AdminFields) -> Any:
-    return [_summary(context, account) for account in context.catalog.accounts()]
+    shown = []
+    for account in context.catalog.accounts():
+        await asyncio.sleep(0)
+        shown.append(_summary(context, account))
+    return shown
 
 
 @reads("GetAccountInfo", "name")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
 from typing import Any, Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchBucket
@@ -15,14 +15,14 @@ from garage_lite.core.model.access.settings import policy_of, public_access
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import ANONYMOUS_POLICY
+from garage_lite.core.model.counters import Counters
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.buckets import LocalAlias
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
-from garage_lite.core.store.share_links import bucket_links
+from garage_lite.core.store.share_links import ShareLink, bucket_links, valid_links
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.access_keys import (
-    INFO_LIST_MAX,
-    LIST_MAX,
+    ROWS_PER_YIELD,
     existing_key,
     permissions_json,
     read_permissions,
@@ -46,35 +46,38 @@ MATCHES_SHOWN: Final = 10
 
 @reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
-    return [
-        {
-            "id": bucket.id.hex(),
-            "created": format_date(bucket.created_ms),
-            "globalAliases": _aliases(bucket),
-            "localAliases": [
-                {"accessKeyId": key_id, "alias": name} for key_id, name in local_aliases_of(bucket)
-            ],
-        }
-        for bucket in _page(context, fields, LIST_MAX)
-    ]
+    shown = []
+    for number, bucket in enumerate(_page(context, fields)):
+        if number % ROWS_PER_YIELD == 0:
+            await asyncio.sleep(0)
+        local = local_aliases_of(bucket)
+        shown.append(
+            {
+                "id": bucket.id.hex(),
+                "created": format_date(bucket.created_ms),
+                "globalAliases": _aliases(bucket),
+                "localAliases": [{"accessKeyId": key_id, "alias": name} for key_id, name in local],
+            }
+        )
+    return shown
 
 
 @reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
-    shown = []
-    for bucket in _page(context, fields, INFO_LIST_MAX):
-        shown.append(await bucket_json(context, bucket.id))
-        await asyncio.sleep(0)
-    return shown
+    return await buckets_json(context, _page(context, fields))
 
 
-def _page(context: AdminContext, fields: AdminFields, limit_default: int) -> list[Bucket]:
-    offset = fields.optional_text("offset")
-    limit = fields.query_number("limit")
+def _page(context: AdminContext, fields: AdminFields) -> list[Bucket]:
+    page = page_of_buckets(context.catalog.buckets(), fields)
     fields.end()
+    return page
+
+
+def page_of_buckets(buckets: Sequence[Bucket], fields: AdminFields) -> list[Bucket]:
+    """Apply a request's `offset` and `limit` to buckets that are sorted by id."""
+    offset, limit = fields.optional_text("offset"), fields.query_number("limit")
     start = b"" if offset is None else bucket_id(offset)
-    found = (bucket for bucket in context.catalog.buckets() if bucket.id >= start)
-    return list(islice(found, limit_default if limit is None else limit))
+    return [bucket for bucket in buckets if bucket.id >= start][:limit]
 
 
 @reads("GetBucketInfo", "id", "globalAlias", "search", members=MemberRule(Scope.BUCKET, ("id",)))
@@ -254,9 +257,8 @@ def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
     return found if any(found.values()) or (policy and policy.is_public) else None
 
 
-def _routes_json(context: AdminContext, bucket: Bucket) -> dict[str, Any]:
+def _routes_json(context: AdminContext, bucket: Bucket, links: list[ShareLink]) -> dict[str, Any]:
     """Return the open routes, those that the public access block suspends, and the share links."""
-    links = bucket_links(context.catalog, bucket.id, context.clock.now_ms())
     routes = public_routes(bucket, has_links=bool(links))
     if (
         links
@@ -276,6 +278,26 @@ def _routes_json(context: AdminContext, bucket: Bucket) -> dict[str, Any]:
 async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]:
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
+    links = bucket_links(context.catalog, bucket.id, context.clock.now_ms())
+    return _bucket_json(context, bucket, counters, links)
+
+
+async def buckets_json(context: AdminContext, buckets: Sequence[Bucket]) -> list[dict[str, Any]]:
+    """Return `bucket_json` of each bucket, after one round trip for all of them."""
+    counters = await context.buckets.counters_of([bucket.id for bucket in buckets])
+    links: dict[BucketId, list[ShareLink]] = {}
+    for link in valid_links(context.catalog, context.clock.now_ms()):
+        links.setdefault(link.bucket_id, []).append(link)
+    shown = []
+    for bucket in buckets:
+        await asyncio.sleep(0)
+        shown.append(_bucket_json(context, bucket, counters[bucket.id], links.get(bucket.id, [])))
+    return shown
+
+
+def _bucket_json(
+    context: AdminContext, bucket: Bucket, counters: Counters, links: list[ShareLink]
+) -> dict[str, Any]:
     website = bucket.website.value
     shown: dict[str, Any] = {
         "id": bucket.id.hex(),
@@ -299,7 +321,7 @@ async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
-    shown |= _routes_json(context, bucket)
+    shown |= _routes_json(context, bucket, links)
     shown |= protection_json(context.catalog, bucket, context.storage.tables.agreed_time)
     return shown | {
         "keys": _keys_json(context, bucket),

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
+from functools import reduce
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.ids import PARTITIONS, NodeId
@@ -17,11 +17,6 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import reads
 
-_COUNTED_BUCKETS_MAX: Final = 1000
-"""From this many buckets on, the totals are omitted as in Garage, because each bucket costs a
-lookup."""
-_BUCKETS_PER_YIELD: Final = 16
-"""Number of buckets looked up before yielding to the event loop; about one millisecond of work."""
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"
 
@@ -46,29 +41,21 @@ async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     current = context.layout.history.current
     data = _free_space(current, current.data, nodes, _DATA)
     metadata = _free_space(current, current.metadata, nodes, _METADATA)
-    shown: dict[str, Any] = {
+    return {
         "freeform": _freeform(context, nodes, totals, data, metadata),
         "dataAvail": data.available,
         "metadataAvail": metadata.available,
         "incompleteAvailInfo": not (data.known and metadata.known),
         "bucketCount": len(context.catalog.buckets()),
+        "totalObjectCount": totals.objects,
+        "totalObjectBytes": totals.total_bytes,
     }
-    if totals is not None:
-        shown |= {"totalObjectCount": totals.objects, "totalObjectBytes": totals.total_bytes}
-    return shown
 
 
-async def stored_totals(context: AdminContext) -> Counters | None:
-    """Return the summed counters of all buckets, or None if there are too many buckets."""
-    buckets = context.catalog.buckets()
-    if len(buckets) >= _COUNTED_BUCKETS_MAX:
-        return None
-    totals = Counters()
-    for number, bucket in enumerate(buckets):
-        totals = totals.plus(await context.buckets.counters(bucket.id))
-        if number % _BUCKETS_PER_YIELD == 0:
-            await asyncio.sleep(0)
-    return totals
+async def stored_totals(context: AdminContext) -> Counters:
+    """Return the summed counters of all buckets. Raises QuorumNotReached."""
+    found = await context.buckets.counters_of([bucket.id for bucket in context.catalog.buckets()])
+    return reduce(Counters.plus, found.values(), Counters())
 
 
 def _free_space(
@@ -94,14 +81,15 @@ def _free_space(
 def _freeform(
     context: AdminContext,
     nodes: Nodes,
-    totals: Counters | None,
+    totals: Counters,
     data: _FreeSpace,
     metadata: _FreeSpace,
 ) -> str:
-    counts = [["Number of buckets:", str(len(context.catalog.buckets()))]]
-    if totals is not None:
-        counts.append(["Total number of objects:", str(totals.objects)])
-        counts.append(["Total size of objects:", format_size(totals.total_bytes, binary=True)])
+    counts = [
+        ["Number of buckets:", str(len(context.catalog.buckets()))],
+        ["Total number of objects:", str(totals.objects)],
+        ["Total size of objects:", format_size(totals.total_bytes, binary=True)],
+    ]
     complete = data.known and metadata.known
     less = "" if complete else "< "
     lines = [

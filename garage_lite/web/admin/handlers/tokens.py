@@ -79,6 +79,12 @@ async def delete_token(context: AdminContext, fields: AdminFields) -> Any:
     await context.access.tokens.delete(token_id)
 
 
+@changes("DeleteExpiredAdminTokens", body=Body.NONE, password=False)
+async def delete_expired_tokens(context: AdminContext, fields: AdminFields) -> Any:
+    deleted = await context.access.tokens.delete_expired()
+    return [{"id": token.id, "name": token.name.value} for token in deleted]
+
+
 def _existing(context: AdminContext, token_id: str) -> AdminToken:
     token = context.catalog.admin_token(token_id)
     if token is None:

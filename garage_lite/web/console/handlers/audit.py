@@ -17,6 +17,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import Body
@@ -53,8 +54,7 @@ def bucket_name(admin: AdminContext, bucket_id: str) -> str:
     except (NoSuchBucket, ValueError):
         return bucket_id[:16]
     names = sorted((name for name, _ in bucket.aliases.items()), key=lambda name: "." in name)
-    for key in () if names else admin.catalog.access_keys():
-        names += [name for name, target in key.local_aliases.items() if target == bucket_id]
+    names += [name for key_id, name in local_aliases_of(bucket) if admin.catalog.key(key_id)]
     return names[0] if names else bucket_id[:16]
 
 

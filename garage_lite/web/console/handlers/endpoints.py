@@ -15,7 +15,7 @@ from garage_lite.web.admin.handlers.addresses import public_s3_url, public_site_
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.snippets import BucketAccess, snippets
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import require_own_key, rights_of
+from garage_lite.web.console.state.rights import require_own_key, visible_buckets
 
 
 def s3_endpoint(ctx: RequestContext) -> str:
@@ -52,10 +52,8 @@ async def show_sites(ctx: RequestContext) -> web.StreamResponse:
     facts, https = ctx.node.admin.facts, ctx.node.admin.domain
     public = None if https is None else https.public_websites()
     if public is not None and ctx.is_member:
-        own = [
-            each for each in ctx.node.admin.catalog.buckets() if rights_of(ctx, each).sees_bucket
-        ]
-        public = [site for site in public if any(b.aliases.get(site["alias"] or "") for b in own)]
+        own = {name for bucket in await visible_buckets(ctx) for name, _ in bucket.aliases.items()}
+        public = [site for site in public if site["alias"] in own]
     here = None
     if facts.site_port is not None:
         here = _url_on_request_host(ctx, facts.site_port, facts.site_secure)

@@ -6,6 +6,7 @@ not. An operation without a rule is refused.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
 from typing import Any, Final, assert_never
 
@@ -16,16 +17,26 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.bucket_settings import SETTINGS, WEBSITE, ShownTo
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.text.coded import coded
-from garage_lite.web.admin.handlers.access_keys import key_json
+from garage_lite.web.admin.handlers.access_keys import keys_json, page_of_keys
 from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS
-from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
+from garage_lite.web.admin.handlers.buckets import (
+    bucket_json,
+    buckets_json,
+    existing_bucket,
+    page_of_buckets,
+)
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.console.state.rights import may_create, require_own_key, rights_of
+from garage_lite.web.console.state.rights import (
+    may_create,
+    require_own_key,
+    rights_of,
+    visible_buckets,
+)
 
 ALIASES_MAX: Final = 20
 """The names that a member can ever give a bucket. Each domain among them needs a certificate."""
@@ -69,8 +80,7 @@ async def _run(
         case Scope.BUCKET | Scope.BUCKET_SETTINGS | Scope.NEW_ALIAS:
             return await _on_bucket(ctx, operation, rule, fields)
         case Scope.BUCKET_LIST:
-            buckets = admin.catalog.buckets()
-            return [await _shown(ctx, each) for each in buckets if rights_of(ctx, each).sees_bucket]
+            return await _list_buckets(ctx, AdminFields(fields))
         case Scope.NEW_BUCKET:
             return await _create_bucket(ctx, AdminFields(fields).text("globalAlias"))
         case Scope.KEY:
@@ -78,7 +88,8 @@ async def _run(
             _key_fields(fields.get("body") or {})
             return await call(admin, operation.name, fields)
         case Scope.KEY_LIST:
-            return [key_json(admin, key) for key in admin.catalog.keys_of(ctx.account_id)]
+            keys = admin.catalog.keys_of(ctx.account_id)
+            return await keys_json(admin, page_of_keys(keys, AdminFields(fields)))
         case Scope.NEW_KEY:
             return await _create_key(ctx, operation.name, fields)
         case _:
@@ -109,8 +120,20 @@ def _is_owner(ctx: RequestContext, bucket: Bucket) -> bool:
     return ctx.account.level(bucket.id) is Level.OWNER
 
 
+async def _list_buckets(ctx: RequestContext, fields: AdminFields) -> list[dict[str, Any]]:
+    buckets, shown = page_of_buckets(await visible_buckets(ctx), fields), []
+    for bucket, full in zip(buckets, await buckets_json(ctx.node.admin, buckets), strict=True):
+        await asyncio.sleep(0)
+        shown.append(_for_member(ctx, bucket, full))
+    return shown
+
+
 async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
-    full, rights = await bucket_json(ctx.node.admin, bucket.id), rights_of(ctx, bucket)
+    return _for_member(ctx, bucket, await bucket_json(ctx.node.admin, bucket.id))
+
+
+def _for_member(ctx: RequestContext, bucket: Bucket, full: dict[str, Any]) -> dict[str, Any]:
+    rights = rights_of(ctx, bucket)
     manages = rights.may(_SETTING_ACTIONS[UPDATED_MEMBERS[WEBSITE]])
     audiences = (ShownTo.MEMBERS, ShownTo.MANAGERS) if manages else (ShownTo.MEMBERS,)
     names = _SHOWN.split() + [each.json_name for each in SETTINGS if each.shown_to in audiences]

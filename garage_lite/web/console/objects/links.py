@@ -8,12 +8,14 @@ DELETE /api/links/<id>
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import Unavailable
+from garage_lite.core.errors import NoSuchBucket, Unavailable
+from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX, SHARE_LINK_SECONDS_MAX
 from garage_lite.core.model.access.settings import Block, blocks
 from garage_lite.core.model.objects import ObjectVersion
@@ -128,14 +130,27 @@ async def list_links(ctx: RequestContext) -> web.StreamResponse:
     with suppress(Unavailable):
         await admin.catalog.ensure_fresh()
     links = [link for link in _managed_links(ctx) if wanted in (None, link.bucket)]
+    to_files: dict[BucketId, list[ShareLink]] = {}
+    for link in links:
+        if link.etag:
+            to_files.setdefault(link.bucket_id, []).append(link)
     has_file: dict[ShareLink, bool] = {}
-    with suppress(Unavailable):
-        for bucket in {link.bucket_id for link in links}:
-            own = [link for link in links if link.bucket_id == bucket and link.etag]
-            keys = [link.key.encode() for link in own]
-            for link, found in zip(own, await ctx.node.s3.objects.heads(bucket, keys), strict=True):
+
+    async def look_up(bucket: BucketId) -> None:
+        await asyncio.sleep(0)
+        own = to_files[bucket]
+        with suppress(Unavailable):
+            heads = await ctx.node.s3.objects.heads(bucket, [link.key.encode() for link in own])
+            for link, found in zip(own, heads, strict=True):
                 has_file[link] = found is not None and found.etag_text == link.etag
-    return as_json([{**_link_json(ctx, link), "hasFile": has_file.get(link)} for link in links])
+
+    await admin.storage.tables.active.read_each(look_up, to_files)
+    shown = []
+    for link in links:
+        await asyncio.sleep(0)
+        with suppress(NoSuchBucket):  # It was deleted meanwhile, which has ended its links.
+            shown.append({**_link_json(ctx, link), "hasFile": has_file.get(link)})
+    return as_json(shown)
 
 
 async def revoke_link(ctx: RequestContext) -> web.StreamResponse:

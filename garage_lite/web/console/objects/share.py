@@ -58,7 +58,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     if access_key is None:
         ctx.is_audited = False
         return as_json(None)
-    names = names_of(bucket, access_key)
+    names = names_of(bucket, access_key.aliases_by_bucket())
     if not names:
         raise bad_request(coded("share.no_alias", "the bucket has no alias that a link could use"))
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
@@ -17,6 +19,16 @@ def principal_of(ctx: RequestContext) -> Principal:
 
 def rights_of(ctx: RequestContext, bucket: Bucket) -> Rights:
     return Rights(ctx.node.s3.catalog, ctx.console.clock, principal_of(ctx), bucket)
+
+
+async def visible_buckets(ctx: RequestContext) -> list[Bucket]:
+    """Return the buckets in which something was given to the user, sorted by id."""
+    found = []
+    for bucket in ctx.node.s3.catalog.buckets():
+        await asyncio.sleep(0)
+        if rights_of(ctx, bucket).sees_bucket:
+            found.append(bucket)
+    return found
 
 
 def require_own_key(ctx: RequestContext, key_id: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
 import logging
@@ -22,7 +23,6 @@ from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model import compatibility
 from garage_lite.core.model.access.actions import CREATE_BUCKET, LIST_ALL_BUCKETS
 from garage_lite.core.model.access.settings import AUTHENTICATED_READ, Ownership, names_key
-from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
@@ -58,11 +58,13 @@ async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
         named = [bucket for bucket in context.catalog.buckets() if names_key(bucket, key.id)]
         if request.identity is not None:
             lists_all = _permits(request, LIST_ALL_BUCKETS, granted=False)
-            named += [
-                each for each in context.catalog.buckets() if lists_all or is_listed(request, each)
-            ]
+            for bucket in context.catalog.buckets():
+                if lists_all or is_listed(request, bucket):
+                    named.append(bucket)
+                await asyncio.sleep(0)
+        local = key.aliases_by_bucket()
         for bucket in (*context.catalog.buckets_of(key.id), *named):
-            for name in names_of(bucket, key):
+            for name in names_of(bucket, local):
                 if name.startswith(prefix):
                     names[name] = bucket.created_ms
     after = _decode_token(request.query.get("continuation-token"))
@@ -85,11 +87,9 @@ async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
     )
 
 
-def names_of(bucket: Bucket, key: AccessKey) -> list[str]:
-    """Return the global and local aliases by which `key` may address the bucket."""
-    names = [name for name, _ in bucket.aliases.items()]
-    bucket_id = bucket.id.hex()
-    return names + [name for name, target in key.local_aliases.items() if target == bucket_id]
+def names_of(bucket: Bucket, local: dict[str, list[str]]) -> list[str]:
+    """Return the aliases by which a key with these local aliases may address the bucket."""
+    return [name for name, _ in bucket.aliases.items()] + local.get(bucket.id.hex(), [])
 
 
 def _decode_token(token: str | None) -> str:
