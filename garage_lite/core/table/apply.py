@@ -28,7 +28,7 @@ from typing import Final
 from garage_lite.core.block.pack_index import location_rows
 from garage_lite.core.ids import BucketId, DataId
 from garage_lite.core.model import rowkeys
-from garage_lite.core.model.block_lists import PendingState
+from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.counters import Counters, add_to_encoded
 from garage_lite.core.model.objects import (
     ObjectVersion,
@@ -50,6 +50,7 @@ from garage_lite.core.model.rowkeys import (
     VersionTimestamp,
     counter_row,
     inline_row,
+    pending_row,
     timestamp_of,
 )
 from garage_lite.core.model.uploads import UploadState
@@ -64,6 +65,10 @@ from garage_lite.core.table.write_batch import WriteBatch
 # Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
 _OBJECT: Final = Table.OBJECT
 _BLOCK_LOCATION: Final = Table.BLOCK_LOCATION
+_PAGE: Final = Table.PAGE
+_PENDING: Final = Table.PENDING
+_BLOCK_REF: Final = Table.BLOCK_REF
+_BLOCKS: Final = VersionKind.BLOCKS
 _MARKER: Final = VersionKind.DELETE_MARKER
 _INLINE: Final = VersionKind.INLINE
 _ALL: Final = Supersedes.ALL
@@ -91,6 +96,7 @@ def plan_changes(
     if try_fast_path(batch, changes):
         return list(batch.rows.items())
     batch.rows.clear()
+    batch.counters.clear()
     before: dict[bytes, bytes | None] = {}
     objects: dict[bytes, VersionHistory] = {}
     repeated: list[bytes] = []
@@ -114,11 +120,15 @@ def plan_changes(
     for key in repeated:
         _object_repeated(batch, key)
     _derive(batch, before, objects)
+    _set_counters(batch)
+    return list(batch.rows.items())
+
+
+def _set_counters(batch: WriteBatch) -> None:
     for bucket, change_of in batch.counters.items():
         if any(change_of):
             row = counter_row(bucket)
-            batch.rows[row] = add_to_encoded(view.get(row), change_of)
-    return list(batch.rows.items())
+            batch.rows[row] = add_to_encoded(batch.view.get(row), change_of)
 
 
 def _set_local(batch: WriteBatch, key: bytes, value: bytes | None) -> None:
@@ -412,46 +422,52 @@ def _commit_version_data(batch: WriteBatch, key: bytes, version: ObjectVersion) 
 def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     """Fill an empty batch with the rows for `changes`.
 
-    This handles nearly all small writes and deletions. A write qualifies if each of its versions
-    has no blocks, was not decided by Paxos, and either is the first version of its key or
-    supersedes the only existing one. Versions then need not be decoded or compared.
-    tests/core/table/test_apply_fast.py checks that both paths give the same result.
+    This handles nearly all PUTs and deletions. A write qualifies if each of its versions has no
+    parts, was not decided by Paxos, and either is the first version of its key or supersedes the
+    only existing one. Versions then need not be decoded or compared. The rows of their blocks must
+    be new. tests/core/table/test_apply_fast.py checks that both paths give the same result.
 
-    Return False if the write does not qualify; the caller must then discard the batch's rows.
-    Raises StorageFailed.
+    Return False if the write does not qualify; the caller must then discard the batch's rows and
+    counters. Raises StorageFailed.
     """
-    bucket = BucketId(changes[0].key[BUCKET_ID] if changes else b"")
+    bucket = BucketId(b"")
     seen_prefixes: set[bytes] = set()
+    with_blocks: list[bytes] = []
     inline_key = None
     objects = total_bytes = 0
     for change in changes:
         if not isinstance(change, Update):
             return False
         key, value = change
-        if key[TABLE_AT] == _BLOCK_LOCATION:
-            return False
-        batch.rows[key] = value
+        table = key[TABLE_AT]
         if key == inline_key:
-            inline_key = None
+            batch.rows[key], inline_key = value, None
             continue
-        # Writes carry the newest-timestamp row until it is durable.
-        if key[TABLE_AT] >= FIRST_LOCAL_TABLE:
-            batch.rows[key] = value or None
+        if table != _OBJECT:
+            if table >= FIRST_LOCAL_TABLE:
+                _set_local(batch, key, value or None)
+            elif not _try_new_data_row(batch, key, value):
+                return False
             continue
-        prefix = key[OBJECT_PREFIX]
-        if key[TABLE_AT] != _OBJECT or key[BUCKET_ID] != bucket or prefix in seen_prefixes:
+        batch.rows[key] = value
+        prefix, bucket = key[OBJECT_PREFIX], bucket or BucketId(key[BUCKET_ID])
+        if key[BUCKET_ID] != bucket or prefix in seen_prefixes:
             return False
         seen_prefixes.add(prefix)
         kind, size, floor = decode_summary(value)
         total_bytes += size
+        objects += kind is not _MARKER
         if kind is _INLINE:
-            objects += 1
             inline_key = inline_row(bucket, timestamp_of(key).id)
+        elif kind is _BLOCKS:
+            with_blocks.append(key)
         elif kind is not _MARKER:
             return False
         elif floor is _ALL:
             batch.queue_tombstone(key)
         if existing := batch.view.with_prefix(prefix, 2):
+            if kind is _BLOCKS and not batch.single_node:
+                return False  # It may still be aborted, and then supersedes nothing.
             old_key, old_value = existing[0]
             kind, size, old_floor = decode_summary(old_value)
             is_older = old_key > key and old_key[TRAILING_ID] != key[TRAILING_ID]
@@ -465,7 +481,45 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
             batch.rows[old_key] = None
             objects -= kind is not _MARKER
             total_bytes -= size
-    if objects or total_bytes:
+    for key in with_blocks:
+        if not _try_mark_done(batch, bucket, key):
+            return False
+    if batch.counters:
+        batch.count(bucket, Counters(objects, total_bytes))
+        _set_counters(batch)
+    elif objects or total_bytes:
         row = counter_row(bucket)
         batch.rows[row] = add_to_encoded(batch.view.get(row), (objects, total_bytes))
     return True
+
+
+def _try_new_data_row(batch: WriteBatch, key: bytes, value: bytes) -> bool:
+    """Add a new page, block reference or pending row of data that is being written."""
+    table = key[TABLE_AT]
+    if table == _BLOCK_REF:
+        is_plain = not BlockRef.decode(value).deleted
+    elif table == _PAGE:
+        is_plain = bool(value) and (
+            batch.single_node
+            or _is_writing(batch.get(pending_row(rowkeys.bucket_of(key), rowkeys.data_id_of(key))))
+        )
+    elif is_plain := table == _PENDING and _is_writing(value):
+        batch.count(rowkeys.bucket_of(key), Counters(pending=1))
+    if not is_plain or batch.get(key) is not None:
+        return False
+    batch.rows[key] = value
+    return True
+
+
+def _try_mark_done(batch: WriteBatch, bucket: BucketId, key: bytes) -> bool:
+    """Commit the data of the new version in row `key`, unless it is fenced, aborted or done."""
+    data = DataId(timestamp_of(key).id)
+    pending = batch.get(pending_row(bucket, data))
+    if pending is None and batch.single_node:
+        return True
+    return _is_writing(pending) and mark_data_done(batch, bucket, data, key[OBJECT_PREFIX])
+
+
+def _is_writing(pending: bytes | None) -> bool:
+    """Return whether the pending row, if there is one, is in its first state."""
+    return pending is None or Pending.decode(pending).state is PendingState.WRITING

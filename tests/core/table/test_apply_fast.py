@@ -11,15 +11,27 @@ from unittest.mock import patch
 
 import pytest
 
-from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.block.pack_format import Location, PackRecord
+from garage_lite.core.disk.pack.index import set_location
+from garage_lite.core.ids import BlockHash, BucketId, DataId, NodeId, VersionId
+from garage_lite.core.model.block_lists import (
+    BlockEntry,
+    BlockRef,
+    Pending,
+    PendingState,
+    encode_page,
+)
 from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import (
     Table,
     VersionTimestamp,
+    block_ref_row,
     inline_row,
     local_row,
     object_prefix,
     object_row,
+    page_row,
+    pending_row,
 )
 from garage_lite.core.table.apply import try_fast_path
 from garage_lite.core.table.schema import Update
@@ -108,3 +120,43 @@ def test_a_row_of_this_node_leaves_a_write_plain(value: bytes) -> None:
     write = [rows(OLD, OLD)[0], Update(local_row(Table.NODE, b"newest stamp"), value)]
     assert try_fast_path(WriteBatch(DictView(), 1, True), write)
     assert_alike(DictView(), [write, write[1:], write[::-1]], alone=True)
+
+
+def rows_of_one_block(chance: random.Random, clock: int) -> list[Update]:
+    """Return the rows of an object of one block, a few of which say that it was given up."""
+    bucket, data = BucketId(bytes(32)), DataId(chance.randbytes(16))
+    block, stamp = BlockHash(bytes([chance.randrange(9)]) * 32), VersionTimestamp(clock, 0, data)
+    version = ObjectVersion(
+        stamp, VersionKind.BLOCKS, 1, clock, null=True, supersedes=Supersedes.ALL
+    )
+    states = chance.choices(list(PendingState), (12, 1, 1, 1), k=chance.randrange(3))
+    page = encode_page([BlockEntry(clock, block)]) if chance.random() < 0.95 else b""
+    return [
+        *(
+            Update(pending_row(bucket, data), Pending(each, 9, NodeId(bytes(32)), b"boot").encode())
+            for each in states
+        ),
+        Update(page_row(bucket, data, end=clock), page),
+        Update(block_ref_row(block, data), BlockRef(bucket, chance.random() < 0.05).encode()),
+        set_location(PackRecord(block, Location(bytes(8), clock, clock, False))),
+        Update(
+            object_row(object_prefix(bucket, b"%d" % chance.randrange(300)), stamp),
+            version.encode(),
+        ),
+    ]
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("alone", [True, False])
+def test_both_ways_agree_on_the_rows_of_blocks_in_any_order(alone: bool) -> None:
+    chance, view, plain = random.Random(1), DictView(), 0
+    for clock in range(1, 240, 2):
+        rows = [*rows_of_one_block(chance, clock), *rows_of_one_block(chance, clock + 1)]
+        if chance.random() < 0.5:
+            chance.shuffle(rows)
+        cut = chance.randrange(len(rows))
+        for write in (rows[:cut], rows[cut:], rows):
+            plain += try_fast_path(WriteBatch(view, 1, alone), write)
+            assert_alike(view, [write], alone)
+            view.apply(write, alone=alone)
+    assert 50 < plain < 200, "each way was taken often"

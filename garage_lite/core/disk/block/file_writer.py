@@ -107,6 +107,9 @@ class SingleFileWriter(BlockWrite):
     def rows(self) -> list[Update]:
         return []
 
+    def split_off(self, block: BlockHash) -> BlockWrite:
+        return self
+
     def close(self) -> None:
         return
 

@@ -68,6 +68,10 @@ class BlockWrite(Protocol):
         """Return the local rows that make the synced blocks part of the store, once committed."""
         ...
 
+    def split_off(self, block: BlockHash) -> BlockWrite:
+        """Move an added block to a write of its own, which is committed and closed separately."""
+        ...
+
     def close(self) -> None:
         """End the write, once its rows are durable or will not be committed."""
         ...

@@ -27,7 +27,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple
 
-from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
@@ -42,10 +41,10 @@ from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import DiskJobs, not_responding
+from garage_lite.core.disk.block.writes import StoredBlocks
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
-from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy, File, OpenMode
 
@@ -208,39 +207,53 @@ class PackAppender:
                 self._sync(pack, durable)
         return errors
 
-    def append(self, directory: BlockDirectory, block: BlockHash, stored: StoredBlock) -> Appended:
-        """Write a record without syncing it. The caller must `resolve` it. Raises OSError."""
+    def append(self, directory: BlockDirectory, blocks: StoredBlocks) -> list[Appended]:
+        """Write records for one or more of the first blocks with one call, without syncing them.
+
+        The caller must `resolve` them. Raises OSError, after which none was written.
+        """
         queue = self._queues[directory]
         queue.has_appended = False
         try:
             try:
-                appended = self._append(queue, block, stored)
+                appended = self._append(queue, blocks)
             except OSError as error:
                 if error.errno not in NO_SPACE_ERRNOS or not directory.has_room(
-                    HEADER_BYTES + stored.size + PAGE_BYTES
+                    HEADER_BYTES + blocks[0][1].size + PAGE_BYTES
                 ):
                     raise
                 self._abandon_active(queue)
-                appended = self._append(queue, block, stored)
+                appended = self._append(queue, blocks[:1])
         except OSError as error:
             directory.note_failed_write(error, FOLDER)
             raise
         queue.has_appended = True
         return appended
 
-    def _append(self, queue: _Queue, block: BlockHash, stored: StoredBlock) -> Appended:
+    def _append(self, queue: _Queue, blocks: StoredBlocks) -> list[Appended]:
         pack = self._open(queue)
         if pack.directory.keeps_partial_extents:
-            self._end_extent(pack, stored.size)
-        location = Location(pack.id, pack.size, stored.size, stored.compressed)
-        record = PackRecord(block, location)
-        self._write(pack, [encode_header(record), *stored.buffers])
+            self._end_extent(pack, blocks[0][1].size)
+            blocks = blocks[:1]
+        appended: list[Appended] = []
+        buffers: list[Buffer] = []
+        end, is_full = pack.size, False
+        for block, stored in blocks:
+            record = PackRecord(block, Location(pack.id, end, stored.size, stored.compressed))
+            appended.append(Appended(record, pack))
+            buffers += (encode_header(record), *stored.buffers)
+            end = record.location.end
+            is_full = end >= self.pack_bytes or pack.records + len(appended) >= PACK_RECORDS_MAX
+            if is_full or end - pack.size >= _LARGE_BYTES:
+                break
+        self._write(pack, buffers)
         with pack.lock:
-            pack.unresolved[location.offset] = None
-        pack.size, pack.records = location.end, pack.records + 1
-        if pack.size >= self.pack_bytes or pack.records >= PACK_RECORDS_MAX:
+            for each in appended:
+                pack.unresolved[each.record.location.offset] = None
+        pack.size, pack.records = end, pack.records + len(appended)
+        if is_full:
             self.retire(pack)
-        return Appended(record, pack)
+        return appended
 
     def retire(self, pack: OpenPack) -> None:
         """Append no more records to a pack."""

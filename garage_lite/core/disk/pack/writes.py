@@ -147,7 +147,7 @@ class PackWrite(BlockWrite):
             except DiskFull as error:
                 raise context.space.disk_error(error.message) from error
             context.counts.written += len(inputs)
-        if sync:
+        if sync and self._unsynced():
             await self.sync()
 
     async def _append(
@@ -258,6 +258,12 @@ class PackWrite(BlockWrite):
             offsets[pack].add(record.location.offset)
         return [set_state(pack.id, pack.state(mine)) for pack, mine in offsets.items()]
 
+    def split_off(self, block: BlockHash) -> PackWrite:
+        other = PackWrite(self._packs)
+        other.appended = [each for each in self.appended if each.record.block == block]
+        self.appended = [each for each in self.appended if each.record.block != block]
+        return other
+
     def close(self) -> None:
         for each in self.appended:
             block, location = each.record
@@ -287,8 +293,8 @@ class _Attempt:
             directory.check_mounted()
         else:
             directory.check_room(sum(stored.size + HEADER_BYTES for _, stored in blocks))
-        for block, stored in blocks:
-            self.appended.append(appender.append(directory, block, stored))
+        while rest := blocks[len(self.appended) :]:
+            self.appended += appender.append(directory, rest)
 
     def abandon(self, job: asyncio.Future[None]) -> None:
         """Release the blocks, and leave the records to compaction once the job has ended."""
