@@ -4,6 +4,7 @@ package must not know which objects the blocks belong to.
     coordinator        entry point for storing, reading and referencing blocks
     local              the references, file and leases of a block on this node
     staging            blocks that a node has written before it commits their rows
+    local_batches      stores the blocks of a single node's concurrent requests together
     replica_batches    the blocks that a replica has staged, and commits together
     batch_commit       has the replicas commit their staged blocks, and counts the quorums
     service            RPC handlers that serve this node's blocks to peers

@@ -16,8 +16,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import ExitStack, suppress
-from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.bulk import BulkService
@@ -50,6 +50,9 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet, cancel_and_wait, gather_or_cancel
 from garage_lite.core.wire.features import Feature
+
+if TYPE_CHECKING:
+    from garage_lite.core.cluster.block.local_batches import LocalBatches
 
 log = logging.getLogger(__name__)
 
@@ -186,6 +189,12 @@ class BlockCoordinator:
         """Return an empty batch, which the caller must close, or None if this is not the only
         node."""
         return StagedBatch(self.store, self._layout) if self.store.tables.single_node else None
+
+    @cached_property
+    def local_batches(self) -> LocalBatches:
+        from garage_lite.core.cluster.block.local_batches import LocalBatches
+
+        return LocalBatches(self.store, self._layout)
 
     async def _send(
         self,

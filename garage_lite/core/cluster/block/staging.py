@@ -44,6 +44,7 @@ class StagedBatch:
         self.size = 0
         """Bytes of the blocks as they were added."""
         self._store = store
+        self._layout = layout
         self._rows: list[Update] = []
         self._write = store.files.begin_write()
         self._held = ExitStack()
@@ -66,6 +67,24 @@ class StagedBatch:
         await self._write.add_stored(
             [(block, stored)], verify=verify, sync=False, affinity=affinity
         )
+
+    async def add_synced(
+        self,
+        blocks: Sequence[tuple[BlockHash, StoredBlock, Sequence[Update]]],
+        affinity: Affinity | None,
+    ) -> None:
+        """Like `add` and `sync`, for blocks in stored form with their rows."""
+        await self._lease([NewBlock(block, each.buffers, rows) for block, each, rows in blocks])
+        stored = [(block, each) for block, each, _ in blocks]
+        await self._write.add_stored(stored, verify=False, affinity=affinity)
+
+    def split_off(self, block: BlockHash, rows: Sequence[Update]) -> StagedBatch:
+        """Move an added block and its rows to a batch of their own, which the caller must close."""
+        other = StagedBatch(self._store, self._layout)
+        other._held.enter_context(self._store.leases.hold(block))
+        other.blocks, other._rows, other._write = [block], list(rows), self._write.split_off(block)
+        self._rows = [row for row in self._rows if row not in rows]
+        return other
 
     async def _lease(self, blocks: Sequence[NewBlock]) -> None:
         store = self._store

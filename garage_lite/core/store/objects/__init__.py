@@ -12,6 +12,7 @@ attributes      mutable attributes of a version, such as tags
 thumbnails      the thumbnails of versions
 lock/           enforcement of Object Lock
 one_block       reading a body that may fit one block, and choosing its path
+one_block_local the short path of a single node
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks

@@ -18,7 +18,7 @@ core/store/objects/quotas.py admits a write to a bucket that has a quota.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol
@@ -81,6 +81,11 @@ class CommitFunction(Protocol):
         checks: Sequence[Precondition],
         by: WriteFunction | None = None,
     ) -> Awaitable[None]: ...
+
+
+SharedWrite = Callable[[Callable[[VersionTimestamp], Sequence[Update]], Checks], Awaitable[bool]]
+"""Takes the rows of a plain write as a function of its timestamp, and its preconditions. Writes
+them together with those of other requests, or else returns False."""
 
 
 class Outdated(VersioningChanged):
@@ -153,6 +158,10 @@ class VersionCommit:
             return self._version
         newest = await (above or tables.clock_to_exceed(self._prefix))
         return await self.write_at(tables.active.version_timestamp(newest, self._version.id))
+
+    async def write_shared(self, shared: SharedWrite) -> ObjectVersion | None:
+        """Commit like `write`, or return None if nothing was written."""
+        return self._version if await shared(self._rows_at, self._checks) else None
 
     async def write_at(self, stamp: VersionTimestamp) -> ObjectVersion:
         """Commit like `write`, with a timestamp that the write has already been given."""
@@ -227,6 +236,7 @@ async def commit_version(
     stamp: VersionTimestamp | None = None,
     once: ExclusiveCommit | None = None,
     reservation: Reservation | None = None,
+    shared: SharedWrite | None = None,
 ) -> ObjectVersion:
     """Make `version`, which has a placeholder timestamp, current. It is durable on return.
 
@@ -237,7 +247,7 @@ async def commit_version(
     replica evaluates before it applies the write. A long write passes its own `commit` or `checks`.
     To save a round trip, it also passes either `above`, from a `prefetch_clock` that started after
     the write began, or a `stamp` above such a result. The `reservation` of a write
-    to a bucket with a quota is set to what the version adds.
+    to a bucket with a quota is set to what the version adds. A plain write tries `shared` first.
 
     Raises PreconditionFailed, NoSuchKey, QuotaExceeded, and the errors of `commit` and `checks`; in
     these cases no quorum has the version. Raises NoSuchBucket if the bucket was deleted in the
@@ -262,6 +272,8 @@ async def commit_version(
                 above = await _reserve(tables, reservation, prefix, version, above)
             if condition is not None or once is not None:
                 return await attempt.compare_and_set(_rule(condition), once)
+            if shared is not None and (stored := await attempt.write_shared(shared)) is not None:
+                return stored
             return await (attempt.write(above) if stamp is None else attempt.write_at(stamp))
         except Outdated as outdated:
             if is_retry:

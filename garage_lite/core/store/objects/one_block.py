@@ -9,7 +9,7 @@ This module must not know how a single node or a cluster stores the block.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
 
 from garage_lite.core.block.chunker import Chunker
@@ -18,7 +18,7 @@ from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.checksums import MD5, MultiDigest
-from garage_lite.core.store.objects.commit import CommitFunction, commit_version
+from garage_lite.core.store.objects.commit import CommitFunction, SharedWrite, commit_version
 from garage_lite.core.store.objects.hashing import HashedBlock, PlainBlock, hash_serially
 from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.requests import PutRequest
@@ -46,7 +46,11 @@ class BlockPut(NamedTuple):
         return self.describe(size, digests[MD5], self.request.body.finish(size, digests))
 
     async def commit(
-        self, version: ObjectVersion, commit: CommitFunction, above: asyncio.Task[int] | None
+        self,
+        version: ObjectVersion,
+        commit: CommitFunction,
+        above: asyncio.Task[int] | None,
+        shared: SharedWrite | None = None,
     ) -> ObjectVersion:
         """Make the version current. See `commit_version`."""
         request = self.request
@@ -59,6 +63,7 @@ class BlockPut(NamedTuple):
             condition=request.guard,
             above=above,
             reservation=self.quota,
+            shared=shared,
         )
 
 
@@ -142,15 +147,25 @@ class BodyBuffer:
             await asyncio.shield(self.put.storage.clean_up(self._writer))
 
 
-async def put_in_blocks(put: BlockPut, chunks: list[bytes]) -> ObjectVersion:
-    """Store the body and commit its version. `chunks` is the part that has already been read."""
+ShortPath = Callable[[BodyBuffer], Awaitable[ObjectVersion]]
+"""Seals, hashes, stores and releases a whole body, and commits its version."""
+
+
+async def put_in_blocks(
+    put: BlockPut, chunks: list[bytes], short_path: Callable[[], ShortPath | None]
+) -> ObjectVersion:
+    """Store the body and commit its version. `chunks` is the part that has already been read.
+
+    `short_path` returns the one that the present layout allows, if any.
+    """
     buffer = BodyBuffer(put)
     try:
-        await buffer.read(chunks)
+        is_whole = await buffer.read(chunks)
     except BaseException:
         await buffer.abandon()
         raise
-    # If `read` returned true, a short path can `seal`, `hash`, commit and `release` the body.
+    if is_whole and (put_whole := short_path()) is not None:
+        return await put_whole(buffer)
     return await _put_stream(put, buffer.writer(), chunks, has_ended=buffer.has_ended)
 
 

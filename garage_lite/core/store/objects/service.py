@@ -7,7 +7,7 @@ becomes visible with its final write, which on a single node may be its only one
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.cluster.table.version_changes import Versions
@@ -46,7 +46,7 @@ from garage_lite.core.store.objects.delete import (
 from garage_lite.core.store.objects.delete_events import deletion_events
 from garage_lite.core.store.objects.lock import changes as object_lock
 from garage_lite.core.store.objects.lookup import find
-from garage_lite.core.store.objects.one_block import BlockPut, put_in_blocks
+from garage_lite.core.store.objects.one_block import BlockPut, ShortPath, put_in_blocks
 from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.reader import (
     ByteStream,
@@ -166,7 +166,16 @@ class Objects:
             self._version, request, version_id, VersionKind.BLOCKS, encryption=encryption
         )
         put = BlockPut(self._storage, request, DataId(version_id), cipher, reservation, describe)
-        return put_in_blocks(put, chunks)
+        return put_in_blocks(put, chunks, self._short_path)
+
+    def _short_path(self) -> ShortPath | None:
+        return self._put_locally if self._tables.single_node else None
+
+    @cached_property
+    def _put_locally(self) -> ShortPath:
+        from garage_lite.core.store.objects.one_block_local import put_locally
+
+        return put_locally
 
     def _begin(self, secret: _Secret) -> tuple[VersionId, Encryption | None, SseCipher | None]:
         version_id = VersionId(self._storage.entropy.token(VERSION_ID_BYTES))

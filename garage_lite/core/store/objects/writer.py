@@ -282,6 +282,13 @@ class DataWriter:
         for part in parts:
             self.feed(part)
 
+    def adopt(self, staged: StagedBatch) -> None:
+        """Make a staged batch the whole stream. Only `commit` or `abandon` may follow."""
+        self._stop_staging()
+        self._reservation.close()
+        self._open_batches.append(staged)
+        self._staged.append(staged)
+
     def feed(self, chunk: Buffer) -> None:
         """Append a chunk whose memory is already reserved."""
         for parts in self._chunker.feed(chunk):
@@ -551,9 +558,7 @@ class DataWriter:
         ]
 
     def _rows_of(self, page: Sequence[BlockEntry], end: int) -> list[Update]:
-        reference = BlockRef(self._bucket).encode()
-        rows = [Update(page_row(self._bucket, self.data, end=end), encode_page(page))]
-        return rows + [Update(block_ref_row(block.hash, self.data), reference) for block in page]
+        return block_rows(self._bucket, self.data, page, end)
 
     @property
     def _compress(self) -> bool:
@@ -702,6 +707,15 @@ class DataWriter:
         storage = self._storage
         pending = Pending(state, self._lease_until_ms, storage.node, storage.boot)
         return Update(self._row, pending.encode())
+
+
+def block_rows(
+    bucket: BucketId, data: DataId, page: Sequence[BlockEntry], end: int
+) -> list[Update]:
+    """Return the row of a page that ends at offset `end`, and the references to its blocks."""
+    reference = BlockRef(bucket).encode()
+    rows = [Update(page_row(bucket, data, end=end), encode_page(page))]
+    return rows + [Update(block_ref_row(block.hash, data), reference) for block in page]
 
 
 def _has_hung(task: asyncio.Task[None]) -> bool:
