@@ -245,7 +245,16 @@ async def running_node(
         blocks = BlockCoordinator(store, cluster, layout, features.supports)
         stop.push_async_callback(blocks.close)
         sync = AntiEntropy.make(
-            metadata, tables, state, layout, cluster, recovering, blocks.throttle, clock, entropy
+            metadata,
+            tables,
+            state,
+            layout,
+            cluster,
+            recovering,
+            blocks.throttle,
+            clock,
+            entropy,
+            features.level_of,
         )
         stop.push_async_callback(sync.stop)
         yield await _start_services(

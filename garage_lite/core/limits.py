@@ -208,7 +208,9 @@ MEMORY_MEMTABLE: Final = 6 * MIB
 """Size of each of the two memtables: the active one and the one being flushed."""
 MEMORY_COMMIT: Final = COMMIT_QUEUE_BYTES_MAX
 MEMORY_BACKGROUND: Final = 8 * MIB
-"""Compaction, scrub, resync."""
+"""Compaction, scrub, resync, anti-entropy."""
+RANGE_DIGESTS_BYTES: Final = 2 * MIB
+"""The digests of key ranges, within `MEMORY_BACKGROUND`: about 12,000 ranges for all shards."""
 MEMORY_SLACK: Final = MIB
 """User-space socket buffers and threads."""
 

@@ -67,7 +67,7 @@ def _compare_rows(members: dict[NodeProcess, str], wait: Wait) -> bool:
 
     An idle worker alone proves nothing: it may not have begun, or may have given up on a peer. So
     each node must have asked each other one for digests, without a failure. A node that finds a
-    difference goes on to ask for hashes.
+    difference goes on to ask for hashes or ranges.
     """
     before = {node: (_sync_calls(node), _sync_worker(node)["errors"]) for node in members}
     for node in members:
@@ -102,7 +102,7 @@ def _sync_calls(node: NodeProcess) -> Counter[tuple[str, str, str]]:
         {
             (metric, endpoint, re.search(r'\bto="(\w+)"', labels)[1]): int(count)
             for metric, labels, endpoint, count in _SYNC_METRIC.findall(text)
-            if endpoint in ("digests", "hashes")
+            if endpoint in ("digests", "hashes", "ranges")
         }
     )
 

@@ -32,4 +32,5 @@ def lone_sync(disk: TablesOnDisk, node: NodeId = LONE) -> AntiEntropy:
         Throttle(disk.clock),
         disk.clock,
         SystemEntropy(),
+        lambda peer: 0,
     )

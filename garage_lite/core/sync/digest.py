@@ -2,8 +2,9 @@
 
 The digest of a shard has SLOTS slots of 64 bits. A row's key determines its slot, and a slot's
 value is the XOR of the hashes of its rows. A change XORs out the row's old hash and XORs in the new
-one. Changes can be applied in any order, and there is no Merkle tree to update. Replicas with the
-same rows have the same digest. Where a slot differs, they compare the keys and hashes of its rows.
+one. Changes can be applied in any order. Replicas with the same rows have the same digest. If a
+small shard differs, they compare the keys and hashes of the rows in the slots that differ. A slot's
+rows are spread over the whole shard, so a large shard is compared by key range (see ranges.py).
 
 A digest covers only the rows that replicas must agree on. It excludes local rows, counters, and
 inline data, which is always transferred with its version.
@@ -13,8 +14,8 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Iterable, Sequence
-from functools import cache, lru_cache
-from typing import Final, NamedTuple
+from functools import cache, cached_property, lru_cache
+from typing import TYPE_CHECKING, Final, NamedTuple
 from zlib import crc32
 
 from blake3 import blake3
@@ -25,8 +26,10 @@ from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, partition_of_row
 from garage_lite.core.table.schema import is_catalog
 from garage_lite.core.table.specs import SPECS, SYNCED_TABLES, TableGroup
 
+if TYPE_CHECKING:
+    from garage_lite.core.sync.range_index import RangeIndexes
+
 SLOTS: Final = 64
-"""Slots per digest. If a shard of 100,000 rows differs in one row, about 1,600 keys are sent."""
 DIGEST_BYTES: Final = 8 * SLOTS
 SUMMARY_BYTES: Final = 16
 HASH_BYTES: Final = 8
@@ -95,18 +98,25 @@ class ShardDigest:
         self._summary: bytes | None = None
         """Cached until a row changes, because every peer requests it repeatedly."""
 
-    def change(self, key: bytes, old: bytes | None, new: bytes | None) -> None:
-        """Apply the change of row `key` from `old` to `new`. None means that the row is absent."""
-        number = 0
-        for value in (old, new):
-            if value is not None:
-                number ^= int.from_bytes(row_hash(key, value), "big")
-        self.numbers[slot_of(key)] ^= number
-        self._summary = None
+    def change(self, key: bytes, old: bytes | None, new: bytes | None) -> tuple[int, int]:
+        """Apply the change of row `key` from `old` to `new`, and return both hashes.
 
-    def add(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        for key, value in rows:
-            self.change(key, None, value)
+        None means that the row is absent, and its hash is then 0.
+        """
+        before = 0 if old is None else int.from_bytes(row_hash(key, old))
+        after = 0 if new is None else int.from_bytes(row_hash(key, new))
+        self.numbers[slot_of(key)] ^= before ^ after
+        self._summary = None
+        return before, after
+
+    def add(self, rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, int]]:
+        """Add rows, and return their keys and hashes."""
+        return [(key, self.change(key, None, value)[1]) for key, value in rows]
+
+    @property
+    def is_small(self) -> bool:
+        """Whether a slot is empty, which is unlikely in a shard of more than 500 rows."""
+        return 0 in self.numbers
 
     def differing(self, other: ShardDigest) -> list[int]:
         """Return the slots in which the two digests differ."""
@@ -156,13 +166,21 @@ class DigestCache:
 
     To compute one, call `begin`, then `add_rows` for the shard's rows in ascending order, then
     `finish`. A concurrent change counts exactly once, whether its row was scanned before or after
-    it.
+    it. The digests of each shard's key ranges are maintained with it.
     """
 
     def __init__(self) -> None:
+        self.unsplit: dict[Shard, None] = {}
+        """The shards that may have a range to split, oldest first."""
         self._known: dict[Shard, ShardDigest] = {}
         self._partial: dict[Shard, tuple[ShardDigest, bytes]] = {}
         """Each partial digest and the last key that it covers."""
+
+    @cached_property
+    def indexes(self) -> RangeIndexes:
+        from garage_lite.core.sync.range_index import RangeIndexes  # a single node needs none
+
+        return RangeIndexes()
 
     def get(self, shard: Shard) -> ShardDigest | None:
         """Return the shard's digest, or None if it has not been computed."""
@@ -170,10 +188,12 @@ class DigestCache:
 
     def set_empty(self, shard: Shard) -> ShardDigest:
         """Record that the shard has no rows, and return its digest."""
+        self._forget(shard)
         self._known[shard] = _EMPTY
         return _EMPTY
 
     def begin(self, shard: Shard) -> None:
+        self._forget(shard)
         self._partial[shard] = (ShardDigest(), b"")
 
     def is_computing(self, shard: Shard) -> bool:
@@ -184,7 +204,7 @@ class DigestCache:
         """Add the next rows. `rows` must be all current rows after the previous call's, up to
         `up_to`."""
         digest, _ = self._partial[shard]
-        digest.add(rows)
+        self.indexes.append(shard, digest.add(rows))
         self._partial[shard] = (digest, up_to)
 
     def finish(self, shard: Shard) -> ShardDigest:
@@ -200,12 +220,10 @@ class DigestCache:
         digest = self._known.get(shard)
         if digest is _EMPTY:
             digest = self._known[shard] = ShardDigest()
-        if digest is not None:
-            digest.change(key, old, new)
-        elif shard in self._partial:
-            digest, up_to = self._partial[shard]
-            if key <= up_to:
-                digest.change(key, old, new)
+        if digest is None and shard in self._partial and key <= self._partial[shard][1]:
+            digest = self._partial[shard][0]
+        if digest is not None and self.indexes.change(shard, key, *digest.change(key, old, new)):
+            self.unsplit[shard] = None
 
     def watches(self, key: bytes) -> bool:
         """Return whether `changed` would have any effect. If not, the old row need not be read."""
@@ -215,6 +233,10 @@ class DigestCache:
     def forget(self, matches: Callable[[Shard], bool]) -> None:
         """Drop the digests of shards that this node no longer stores or whose rows were
         bulk-deleted."""
-        for shards in (self._known, self._partial):
-            for shard in [shard for shard in shards if matches(shard)]:
-                del shards[shard]
+        for shard in [shard for shard in (*self._known, *self._partial) if matches(shard)]:
+            self._forget(shard)
+
+    def _forget(self, shard: Shard) -> None:
+        if self._known.pop(shard, None) or self._partial.pop(shard, None):
+            self.unsplit.pop(shard, None)
+            self.indexes.forget(shard)

@@ -48,6 +48,7 @@ class Feature(Enum):
     MOVED_LINKS = 4, "Share links that follow a renamed file or folder"
     EXTENDED_GRANTS = 4, "Access without permanent deletion, or to a folder with * or ?"
     THUMBNAILS = 4, "Storing thumbnails"
+    RANGE_DIGESTS = 4, "Comparing replicas by key range"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

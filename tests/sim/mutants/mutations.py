@@ -36,6 +36,8 @@ from garage_lite.core.model.rowkeys import Table, timestamp_of
 from garage_lite.core.model.uploads import Upload
 from garage_lite.core.quorum import Consistency, Quorums, quorums
 from garage_lite.core.sync.digest import ShardDigest, compare
+from garage_lite.core.sync.range_index import RangeIndex
+from garage_lite.core.sync.ranges import Division
 from garage_lite.core.table import apply, preconditions
 from garage_lite.core.table.preconditions import PreconditionKind
 from garage_lite.core.table.read_merge import ReadResponse
@@ -403,6 +405,13 @@ def _all_alike(self: ShardDigest, other: ShardDigest) -> list[int]:
     return []
 
 
+def _without_first_part(original: Any) -> Any:
+    def differing(self: Division, *arguments: Any) -> Any:
+        return [one for one in original(self, *arguments) if one.after != arguments[0]]
+
+    return differing
+
+
 def _nothing_to_push(original: Any) -> Any:
     def compare(mine: Any, theirs: Any) -> Any:
         return original(theirs, theirs)
@@ -428,6 +437,16 @@ KEEPING: Final = (
         "nothing is pulled or pushed",
         ("sets at rest", "deduplicated at rest"),
         named("garage_lite.core.cluster.sync.exchange.compare", _nothing_to_push(compare)),
+    ),
+    Mutant(
+        "the first part of a range is not compared",
+        ("ranges differ",),
+        around(Division, "differing", _without_first_part),
+    ),
+    Mutant(
+        "a write leaves the digest of its range unchanged",
+        ("ranges differ",),
+        setting(RangeIndex, "change", pass_over),
     ),
     Mutant(
         "an emptied node answers as if it knew",

@@ -19,6 +19,7 @@ from tests.sim.workloads import (
     directed,
     layout_changes,
     object_lock,
+    ranges,
     space,
     versioning,
 )
@@ -208,6 +209,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "locks, interrupted deletion": Workload(
         object_lock.a_deletion_is_interrupted, (), (), nodes=(3,), spare=1, seeds=6
+    ),
+    "ranges differ": Workload(
+        ranges.each_node_misses_writes, (regular, listed), (), look, nodes=(3,), seeds=10
     ),
     "answers end apart": Workload(
         directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3

@@ -4,6 +4,7 @@ data. The workers in core/workers decide when these run.
     anti_entropy  assembles the components below
     service       serves digests, row hashes and rows to peers
     exchange      synchronizes one shard with one peer
+    range_search  finds the rows in which two replicas of a large shard differ
     digests       computes and maintains this node's shard digests
     tombstone_gc  drops tombstones on all replicas in two phases
     flush         makes the replicas of one bucket exchange their rows now

@@ -2,7 +2,8 @@
 
 A single node never computes one. A digest is computed in small batches, and writes continue in
 between. The metadata store reports each write as it becomes visible, so that it counts exactly
-once. This module must not know about peers.
+once. Writes also do the reading that splits key ranges, about one row for each row written, so an
+idle node reads nothing. This module must not know about peers.
 """
 
 from __future__ import annotations
@@ -11,10 +12,10 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from operator import eq
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, DiskNotResponding, StorageFailed
 from garage_lite.core.sync.digest import (
     DigestCache,
     Shard,
@@ -23,6 +24,9 @@ from garage_lite.core.sync.digest import (
     shard_of,
     slot_of,
 )
+
+if TYPE_CHECKING:
+    from garage_lite.core.sync.range_index import RangeIndex
 
 ROWS_PER_YIELD: Final = 256
 """Number of rows hashed before yielding to the event loop: about 2 ms on a small board."""
@@ -145,6 +149,64 @@ class RowDigests:
         """Stop maintaining the digests of shards that this node no longer stores."""
         self._digests.forget(matches)
 
+    # --- key ranges
+
+    @property
+    def bits(self) -> int:
+        """The indexed ranges have about 2**bits rows."""
+        return self._digests.indexes.bits
+
+    def index(self, shard: Shard) -> RangeIndex | None:
+        """Return the shard's ranges, or None if its digest has not been computed. They are valid
+        until the caller next yields to the event loop."""
+        return None if self.known(shard) is None else self._digests.indexes.of(shard)
+
+    def read(
+        self, shard: Shard, after: bytes, up_to: bytes
+    ) -> tuple[list[tuple[bytes, bytes]], bytes]:
+        """Return the first rows with `after` < key <= `up_to`, and the key up to which they are
+        complete. Raises DamagedRow or StorageFailed."""
+        found: list[tuple[bytes, bytes]] = []
+        for start, end in shard.ranges():
+            start, end = max(start, after + b"\x00"), min(end, up_to + b"\x00")
+            if start < end:
+                rows, covered_to = self._read_batch(start, end)
+                found += rows
+                if covered_to is not None:
+                    return found, covered_to
+        return found, up_to
+
+    async def split_ranges(self, shard: Shard) -> None:
+        """Split the ranges that the last writes have left. Raises DamagedRow or StorageFailed."""
+        rows = 0
+        while shard in self._digests.unsplit and rows < PAGE_ROWS:
+            rows += self._split_range(shard)
+            await asyncio.sleep(0)
+
+    def _split_range(self, shard: Shard) -> int:
+        """Read one batch for the shard's next split, and return its number of rows."""
+        indexes = self._digests.indexes
+        index = indexes.of(shard)
+        rows: list[tuple[bytes, bytes]] = []
+        if index.unsplit:
+            rows, end = self.read(shard, *index.next_split())
+            indexes.split(shard, end, [int.from_bytes(row_hash(*row)) for row in rows])
+        if not index.unsplit:
+            del self._digests.unsplit[shard]
+        return len(rows)
+
+    def _split_some(self, rows: int) -> None:
+        """Split ranges until about `rows` rows have been read."""
+        while rows > 0 and self._digests.unsplit:
+            shard = next(iter(self._digests.unsplit))
+            try:
+                rows -= max(1, self._split_range(shard))
+            except DamagedRow:
+                # The next comparison reads the shard again, and reports the error.
+                self._digests.forget(partial(eq, shard))
+            except (DiskNotResponding, StorageFailed):
+                return  # The digests stay exact. The next write or comparison tries again.
+
     # --- store watcher interface
 
     def written(
@@ -153,6 +215,8 @@ class RowDigests:
         drops: Iterable[tuple[bytes, bytes]],
         before: Callable[[bytes], bytes | None],
     ) -> None:
+        # The store does not show these rows yet, so it still matches the digests.
+        self._split_some(ROWS_PER_YIELD + 2 * len(rows))
         for dropped in drops:
             self._digests.forget(_touched_by(*dropped))
         for key, value in rows.items():

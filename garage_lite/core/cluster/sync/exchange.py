@@ -7,11 +7,12 @@ on both when it ends. This module must not know when, why or with which peer to 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.digests import RowDigests
-from garage_lite.core.cluster.sync.service import DIGESTS, HASHES, ROWS
+from garage_lite.core.cluster.sync.service import DIGESTS, HASHES, RANGES, ROWS
 from garage_lite.core.cluster.table.service import WRITE, RowService, WriteFlags
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import StorageFailed
@@ -21,6 +22,7 @@ from garage_lite.core.sync.batches import parse_sync_rows, records, size_of, wit
 from garage_lite.core.sync.digest import Shard, ShardDigest, compare, row_hash
 from garage_lite.core.table.schema import View
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 CALL_SECONDS: Final = 30.0
@@ -55,8 +57,11 @@ class RowExchange:
         rows: RowService,
         digests: RowDigests,
         throttle: Throttle,
+        level_of: Callable[[NodeId], int],
     ) -> None:
-        """`view` must contain only durable rows. `throttle` is shared by all background traffic."""
+        """`view` must contain only durable rows. `throttle` is shared by all background traffic.
+        `level_of` returns a peer's feature level."""
+        self._level_of = level_of
         self._cluster = cluster
         self._layout = layout
         self._view = view
@@ -104,7 +109,28 @@ class RowExchange:
 
         `theirs` is the peer's digest. Raises RPC errors, DiskFull and StorageFailed.
         """
-        slots = bytes((await self._digests.of(shard)).differing(theirs))
+        digest = await self._digests.of(shard)
+        slots = bytes(digest.differing(theirs))
+        if not slots:
+            return
+        # If one side has few rows, the slots that differ hold little but the rows to exchange.
+        if digest.is_small or theirs.is_small or self._level_of(peer) < Feature.RANGE_DIGESTS.level:
+            await self._sync_slots(peer, shard, slots)
+        else:
+            await self._sync_ranges(peer, shard, slots)
+
+    async def _sync_ranges(self, peer: NodeId, shard: Shard, slots: bytes) -> None:
+        from garage_lite.core.cluster.sync.range_search import RangeSearch
+
+        ask = partial(self._call, peer, RANGES, int(shard.group), shard.partition)
+        search = RangeSearch(self._digests, shard, ask, partial(self._page, peer, shard, slots))
+        page = await search.next_page()
+        while page is not None:
+            _, page = await gather_or_cancel(
+                (self._reconcile(peer, shard, *page), search.next_page())
+            )
+
+    async def _sync_slots(self, peer: NodeId, shard: Shard, slots: bytes) -> None:
         mine, others, after = await self._page(peer, shard, slots, b"")
         while after is not None:
             _, (mine, others, after) = await gather_or_cancel(
@@ -113,12 +139,12 @@ class RowExchange:
         await self._reconcile(peer, shard, mine, others)
 
     async def _page(
-        self, peer: NodeId, shard: Shard, slots: bytes, after: bytes
+        self, peer: NodeId, shard: Shard, slots: bytes, after: bytes, up_to: bytes | None = None
     ) -> tuple[dict[bytes, bytes], dict[bytes, bytes], bytes | None]:
         """Return this node's and the peer's next hashes, and the key at which they end."""
-        mine = await self._digests.hashes(shard, slots, after, None)
+        mine = await self._digests.hashes(shard, slots, after, up_to)
         response = await self._call(
-            peer, HASHES, int(shard.group), shard.partition, slots, after, mine.covered_to
+            peer, HASHES, int(shard.group), shard.partition, slots, after, mine.covered_to or up_to
         )
         match response:
             case [list() as flat, bytes() | None as covered_to] if len(flat) % 2 == 0:

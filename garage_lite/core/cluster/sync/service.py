@@ -1,8 +1,9 @@
 """The server side of anti-entropy: serves this node's digests, row hashes and rows.
 
 A peer first compares digests, then the keys and hashes in the slots that differ, and then fetches
-rows. It sends the rows that this node lacks with rows/write. A shard is encoded as [group,
-partition]. Every response is bounded, whatever the request.
+rows. In a large shard it finds the keys with sync/ranges instead (see range_search.py). It sends
+the rows that this node lacks with rows/write. A shard is encoded as [group, partition]. Every
+response is bounded, whatever the request.
 
     sync/digests: [layout version, [[group, partition, summary], ...]]
                   -> [[true | digest | nil, recovering], ...]
@@ -33,6 +34,7 @@ from garage_lite.core.table.schema import View
 
 DIGESTS: Final = "sync/digests"
 HASHES: Final = "sync/hashes"
+RANGES: Final = "sync/ranges"
 ROWS: Final = "sync/rows"
 SHARDS_MAX: Final = 64
 """Maximum number of shards in one digest request."""
@@ -63,6 +65,7 @@ class SyncService:
         self._response_permits = asyncio.Semaphore(_RESPONSES_AT_ONCE)
         endpoints.serve(DIGESTS, self._on_digests)
         endpoints.serve(HASHES, self._on_hashes)
+        endpoints.serve(RANGES, self._on_ranges)
         endpoints.serve(ROWS, self._on_rows)
 
     def _refuse_stale(self, version: int) -> None:
@@ -118,6 +121,17 @@ class SyncService:
                     page = await self._digests.hashes(shard, wanted, after, up_to)
                 return [list(chain.from_iterable(page.by_key.items())), page.covered_to]
         raise InvalidArgument("a peer sent a malformed hashes request")
+
+    async def _on_ranges(self, request: RpcRequest) -> list[Any]:
+        from garage_lite.core.cluster.sync.range_search import answer
+
+        match request.payload:
+            case [int() as version, group, partition, list() as bounds, list() as questions, *_]:
+                self._refuse_stale(version)
+                shard = self._visible_shard(group, partition)
+                async with self._response_permits:
+                    return await answer(self._digests, shard, bounds, questions)
+        raise InvalidArgument("a peer sent a malformed range")
 
     async def _on_rows(self, request: RpcRequest) -> list[Any]:
         match request.payload:
