@@ -198,7 +198,7 @@ connection."""
 MEMORY_BLOCK_CACHE: Final = 6 * MIB - MEMORY_ROW_CACHE - MEMORY_VERSIONS
 """Cache of decoded SSTable blocks."""
 MEMORY_SMALL_BLOCKS: Final = 2 * MIB
-"""Cache of small object blocks, enough for a hundred web pages or more."""
+"""Cache of small blocks and inline content, enough for a hundred web pages or more."""
 MEMORY_LISTING_CHUNKS: Final = 2 * MIB
 """Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys."""
 MEMORY_INDEX_CACHE: Final = 6 * MIB

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from itertools import chain
 from typing import Final, Protocol
 
 from garage_lite.core.errors import BadContent, HeadersTooLarge, NodeError
@@ -173,7 +172,7 @@ class Endpoint:
 def check_header_size(exchange: HttpExchange) -> None:
     """Raise HeadersTooLarge if the headers exceed the size limit."""
     raw_headers = exchange.message.raw_headers
-    size = sum(map(len, chain.from_iterable(raw_headers))) + 4 * len(raw_headers)
+    size = len(b"".join(map(b"".join, raw_headers))) + 4 * len(raw_headers)
     if size > HEADER_BYTES_MAX:
         raise HeadersTooLarge
 

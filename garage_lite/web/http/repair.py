@@ -48,6 +48,9 @@ class HeadRepair:
         if len(data) <= self._body_left:
             self._body_left -= len(data)
             return data
+        is_one_head = data.find(_HEAD_END) == len(data) - 4 >= 0
+        if is_one_head and not self._body_left and not self._held and data.isascii():
+            return self._repair(data)  # the usual request without a body
         pieces: list[bytes] = []
         position = 0
         while position < len(data):
@@ -83,14 +86,20 @@ class HeadRepair:
         return headers, position
 
     def _repair(self, headers: bytes) -> bytes:
-        """Return the complete headers of a request, repaired, and note the length of its body."""
+        """Return the complete headers of a request, repaired, and note the length of its body.
+
+        They may follow a request line.
+        """
         lower = headers.lower()
         found = _FIELD.findall(lower)
         values = dict(found)
-        length = values.get(b"content-length", b"0").strip(b" \t")
         is_plain = b"transfer-encoding" not in values and b"upgrade" not in values
-        is_plain = is_plain and length.isdigit() and len(length) < 20
-        self._body_left = int(length) if is_plain else _PASS_THROUGH
+        if is_plain and b"content-length" in values:
+            length = values[b"content-length"].strip(b" \t")
+            if is_plain := length.isdigit() and len(length) < 20:
+                self._body_left = int(length)
+        if not is_plain:
+            self._body_left = _PASS_THROUGH
         if len(values) == len(found):
             return headers
         headers = _rename_repeated(headers, lower)

@@ -113,6 +113,9 @@ HANDLERS: Final[dict[str, Handler]] = {
 
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
 _WRITE: Final = RequiredPermission.WRITE
+_CREATE_BUCKET: Final = RequiredPermission.CREATE_BUCKET
+_SERVICE: Final = Scope.SERVICE
+"""Python 3.11 looks up a member of an enum ten times slower than a global."""
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _CHANGES_SETTINGS: Final = frozenset(["PUT", "DELETE"])
 _BUCKET_ROW_BYTES: Final = 512
@@ -301,11 +304,11 @@ def verify_signature(
 def authorize(context: S3Context, request: S3Request) -> None:
     """Check the requester's permission and set `bucket`. Raises NoSuchBucket or AccessDenied."""
     right = request.operation.permission
-    if request.scope is Scope.SERVICE:
+    if request.scope is _SERVICE:
         if right is not RequiredPermission.NONE:
             raise AccessDenied
         return
-    if right is RequiredPermission.CREATE_BUCKET:
+    if right is _CREATE_BUCKET:
         return  # The handler decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
     key_id = request.verified.key.id

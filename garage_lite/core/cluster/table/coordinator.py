@@ -201,6 +201,9 @@ class Tables(Protocol):
     async def current_version(self, prefix: bytes) -> ObjectVersion | None:
         """Return the newest live version of an object key. It may be a delete marker."""
 
+    def cached_version(self, prefix: bytes) -> ObjectVersion | None:
+        """Return the result of `current_version` if it is known without a read, or else None."""
+
     async def get_latest(self, key: bytes) -> bytes | None:
         """Read a row like `get`, for a caller that bases a write on it."""
 

@@ -401,6 +401,9 @@ class QuorumTables:
                 return rows
             down_to = current
 
+    def cached_version(self, prefix: bytes) -> None:
+        return None  # Only a quorum knows the current version.
+
     async def current_version(self, prefix: bytes) -> ObjectVersion | None:
         return await self._tables.timed(Table.OBJECT, self._current_version(prefix))
 

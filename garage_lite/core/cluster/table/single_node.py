@@ -205,10 +205,15 @@ class SingleNodeTables:
     def scan(self, start: bytes, end: bytes, pushed_rows: Sequence[Update]) -> LocalScan:
         return LocalScan(self._replica.durable.scan(start, end), start[TABLE_AT])
 
-    async def current_version(self, prefix: bytes) -> ObjectVersion | None:
+    def cached_version(self, prefix: bytes) -> ObjectVersion | None:
         if (version := self._current.get(prefix)) is not None:
             self._replica.counts.record_read(prefix[TABLE_AT], 0.0)
-        elif (version := newest_live_version(await self._tables.versions(prefix))) is not None:
+        return version
+
+    async def current_version(self, prefix: bytes) -> ObjectVersion | None:
+        if (version := self.cached_version(prefix)) is not None:
+            return version
+        if (version := newest_live_version(await self._tables.versions(prefix))) is not None:
             # A local read does not suspend, so no write can have changed the version since.
             headers = sum([len(name) + len(value) for name, value in version.meta.headers])
             self._current.put(prefix, version, _CACHE_ENTRY_BYTES + headers)

@@ -4,6 +4,7 @@ service         put, head, read and delete
 requests        request bodies and conditional headers
 lookup          finding the current version, or one by its id
 website_cache   recent lookups, from which a cluster node serves websites
+content_cache   the content of small versions that were read recently
 commit          committing a new version
 delete          batched deletion of keys and versions
 delete_events   the notification events of deletions

@@ -37,6 +37,7 @@ from garage_lite.core.store.objects.commit import (
     growth_by,
     placeholder_timestamp,
 )
+from garage_lite.core.store.objects.content_cache import cached_content, keep_content
 from garage_lite.core.store.objects.delete import (
     DeleteKey,
     DeleteResult,
@@ -73,6 +74,8 @@ if TYPE_CHECKING:
 
 _Secret = tuple[Encryption, ContentKey] | None
 """The encryption parameters and the key of a new version, if it is encrypted."""
+
+_find_again_if_slow = retries_slow_reads(find)
 
 
 class Objects:
@@ -270,7 +273,6 @@ class Objects:
 
     # --- head and read
 
-    @retries_slow_reads
     async def head(
         self, bucket: BucketId, key: bytes, version_id: str | None = None
     ) -> ObjectVersion:
@@ -278,7 +280,11 @@ class Objects:
 
         Raises NoSuchKey, also for a delete marker, or NoSuchVersion.
         """
-        return await find(self._tables, bucket, key, version_id)
+        if version_id is None:
+            version = self._tables.active.cached_version(object_prefix(bucket, key))
+            if version is not None and version.has_data:
+                return version
+        return await _find_again_if_slow(self._tables, bucket, key, version_id)
 
     async def heads(self, bucket: BucketId, keys: Sequence[bytes]) -> list[ObjectVersion | None]:
         """Return the current version of each key, or None for a key that has none.
@@ -326,11 +332,18 @@ class Objects:
         if found.id == version.id:
             raise BlockMissing("the object's content was lost with damaged metadata")
 
-    def read_inline(
+    async def read_inline(
         self, bucket: BucketId, version: ObjectVersion, customer_key: CustomerKey | None = None
-    ) -> Awaitable[bytes]:
+    ) -> bytes:
         """Return the whole plaintext of an inline version. Raises the errors of `read`."""
-        return read_inline(self._storage, bucket, version, customer_key)
+        # In a cluster, the content has arrived with the version.
+        if version.meta.encryption or customer_key is not None or not self._tables.single_node:
+            return await read_inline(self._storage, bucket, version, customer_key)
+        content = cached_content(self._storage, bucket, version)
+        if content is None:
+            content = await read_inline(self._storage, bucket, version, None)
+            keep_content(self._storage, bucket, version, content)
+        return content
 
     def part_ranges(
         self, bucket: BucketId, version: ObjectVersion, start: int = 0

@@ -25,6 +25,7 @@ from garage_lite.core.limits import (
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.freshness import Freshness, declared_lifetime_s, freshness
 from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.store.objects.content_cache import cached_content, keep_content
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.tasks import CONCURRENCY_MAX, TaskSet
 
@@ -181,19 +182,12 @@ class WebsiteCache:
 
     # --- content
 
-    @property
-    def _contents(self) -> ByteCache[bytes]:
-        """The cache of small blocks. The keys used here are longer than a block's hash."""
-        return self._storage.blocks.store.files.context.small_cache
-
     def content(self, bucket: BucketId, version: ObjectVersion) -> bytes | None:
         """Return a version's plaintext if it is cached. It never changes, so it has no lifetime."""
-        return self._contents.get(bucket + version.id + version.etag)
+        return cached_content(self._storage, bucket, version)
 
     def keep_content(self, bucket: BucketId, version: ObjectVersion, content: bytes) -> None:
-        name = bucket + version.id + version.etag
-        self._contents.drop(name)  # A concurrent request may have cached it.
-        self._contents.put(name, content, len(content) + _ENTRY_BYTES)
+        keep_content(self._storage, bucket, version, content)
 
 
 def _entry_bytes(prefix: bytes, version: ObjectVersion | None) -> int:

@@ -48,8 +48,10 @@ _DUMMY_SECRET: Final = "0" * 64
 
 _AUTHORIZATION = re.compile(
     r"AWS4-HMAC-SHA256 +Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,"
-    r"\s*Signature=([0-9a-f]{64})\s*"
+    r"\s*Signature="
 ).fullmatch
+"""The usual spelling of the header, up to the signature."""
+_USUAL_SIGNATURE = re.compile(r"[0-9a-f]{64}").fullmatch
 _AUTHORIZATION_FIELD = re.compile(r"(\w+) *= *([^,\s]+)[,\s]*")
 _SIGNATURE = re.compile(r"[0-9a-fA-F]{64}").fullmatch
 _FRACTION = re.compile(r"[.,][0-9]+(?=Z)")
@@ -220,16 +222,17 @@ class Verifier:
     ) -> VerifiedSignature:
         """Verify a request that has an Authorization header. Raises S3Error."""
         text = headers.get("authorization") or ""
-        found = _AUTHORIZATION(text)
-        credential, signed_headers, signature = (
-            found.groups() if found else _parse_authorization(text)
-        )
-        timestamp = timestamp_of(headers.get("x-amz-date") or headers.get("date") or "")
+        date = headers.get("x-amz-date") or headers.get("date") or ""
         path, _, query = target.partition("?")
         query = query and canonical_query(query)
         # Clients call GetBucketLocation to find out which region to sign for.
         region = None if query == "location=" and method == "GET" else self.required_region
-        claim = _claim_of_header(credential, signed_headers, timestamp, region, self.service)
+        signature, claim = text[-64:], None
+        if _USUAL_SIGNATURE(signature):
+            claim = _usual_claim(text[:-64], date, region, self.service)
+        if claim is None:
+            credential, signed_headers, signature = _parse_authorization(text)
+            claim = _claim_of_header(credential, signed_headers, date, region, self.service)
         check_skew(claim.timestamp, now_s)
         payload = headers.get("x-amz-content-sha256")
         payloads = (UNSIGNED_PAYLOAD, EMPTY_PAYLOAD) if payload is None else (payload,)
@@ -323,10 +326,20 @@ def require_key(key: AccessKey | None, access_key_id: str) -> AccessKey:
 
 
 @lru_cache(maxsize=16)
+def _usual_claim(start: str, date: str, region: str | None, expected_service: str) -> _Claim | None:
+    """Parse the header up to its signature, or return None if its spelling is unusual.
+
+    Cached, because a client's parameters stay the same within a second.
+    """
+    found = _AUTHORIZATION(start)
+    return found and _claim_of_header(found[1], found[2], date, region, expected_service)
+
+
 def _claim_of_header(
-    credential: str, signed_headers: str, timestamp: str, region: str | None, expected_service: str
+    credential: str, signed_headers: str, date: str, region: str | None, expected_service: str
 ) -> _Claim:
-    """Parse the header's parameters. Cached, because a client's stay the same within a second."""
+    """Parse the header's parameters. `date` is the value of x-amz-date or Date."""
+    timestamp = timestamp_of(date)
     fields = credential_fields(credential)
     if fields is None:
         raise S3Error(

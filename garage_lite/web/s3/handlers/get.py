@@ -53,7 +53,8 @@ ATTRIBUTES: Final = frozenset(["ETag", "Checksum", "ObjectParts", "StorageClass"
 async def get_object(context: S3Context, request: S3Request) -> HttpResponse:
     if not request.query and request.is_ordinary:
         version = await _find(context, request, None)
-        reply = HttpResponse(200, object_headers(version, checksum=_wants_checksum(request)))
+        checksum = version.meta.checksum is not None and _wants_checksum(request)
+        reply = HttpResponse(200, object_headers(version, checksum=checksum))
         if version.attributes.entries or may_hold_locks(request.bucket):
             reply.headers += await _attribute_headers(context, request, version)
         reply.headers += expiration_headers(context, request.bucket, request.key, version)

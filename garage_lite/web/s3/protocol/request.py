@@ -36,6 +36,7 @@ _GRANTS: Final = frozenset(
 )
 _LISTS: Final = (b"events", b"users", b"user", b"userDNs", b"group", b"policy")
 """Parameters that MinIO's clients repeat, in calls that are refused later with a clearer error."""
+_OBJECT: Final = Scope.OBJECT
 _NUMBER: Final = re.compile(r"\s*\+?([0-9]{1,20})\s*", re.ASCII).fullmatch
 
 
@@ -149,7 +150,7 @@ class S3Request:
         """Bucket name from the Host header, or None for a path-style request."""
         self.bucket_name, self.key = _split_path(path, self.host_bucket)
         if self.key:
-            self.scope = Scope.OBJECT
+            self.scope = _OBJECT
         else:
             self.scope = Scope.BUCKET if self.bucket_name else Scope.SERVICE
 

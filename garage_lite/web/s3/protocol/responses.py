@@ -152,6 +152,7 @@ async def await_deferred_body(
         timer.cancel()
 
 
+_INLINE: Final = VersionKind.INLINE
 _COLLECT_BYTES_MAX: Final = 65_536
 """Content up to this size is read completely before the response starts, and sent in one write."""
 
@@ -173,7 +174,7 @@ async def attach_content(
     if end <= start:
         return
     try:
-        if version.kind is VersionKind.INLINE:
+        if version.kind is _INLINE:
             reply.body = (await objects.read_inline(bucket, version, secret))[start:end]
             return
         stream = await objects.read(bucket, version, start, end, secret)
