@@ -122,6 +122,12 @@ LINGERING_BYTES_MAX: Final = MIB
 Above it, that node receives the remaining writes by anti-entropy."""
 ROWS_RESPONSE_BYTES_MAX: Final = 512 * KIB
 """Approximate maximum size of the rows in one range-read response. A page of 1,000 keys fits."""
+FORWARDED_BYTES_MIN: Final = 32 * KIB
+"""A smaller block is sent to every replica, because forwarding it costs more than it saves."""
+FORWARD_BACKLOG_BYTES: Final = 16 * MIB
+FORWARD_BACKLOG_BLOCKS: Final = 256
+"""The acknowledged blocks that a replica may have yet to fetch from another one. They take 13 s at
+10 Mbps. Beyond this, coordinators send it their blocks directly."""
 READ_LEASES_MAX: Final = 4096
 """Maximum read leases that a node holds for long reads by its peers, about 300 bytes each."""
 SETTINGS_FEED_ROWS_MAX: Final = 4096
@@ -211,6 +217,8 @@ MEMORY_BACKGROUND: Final = 8 * MIB
 """Compaction, scrub, resync, anti-entropy."""
 RANGE_DIGESTS_BYTES: Final = 2 * MIB
 """The digests of key ranges, within `MEMORY_BACKGROUND`: about 12,000 ranges for all shards."""
+MEMORY_FORWARDED: Final = 3 * MIB
+"""The forwarded blocks that a replica is fetching, within `MEMORY_BACKGROUND`."""
 MEMORY_SLACK: Final = MIB
 """User-space socket buffers and threads."""
 

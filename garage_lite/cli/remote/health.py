@@ -85,7 +85,10 @@ def summary_lines(found: dict[str, Any], without: Container[str]) -> list[str]:
 
 def _remarks(found: dict[str, Any], without: Container[str] = ()) -> list[str]:
     notices = [each for each in found.get("notices", ()) if each["kind"] not in without]
-    lines = [notice_text(each["kind"], each["names"]) for each in notices]
+    lines = [
+        notice_text(each["kind"], each["names"], megabytes=each.get("megabytes", 0))
+        for each in notices
+    ]
     lines += map(zone_warning_text, found.get("zoneWarnings", ()))
     return [printable(line) for line in lines]
 

@@ -13,5 +13,6 @@ core/cluster/block transfers them.
     space            when a node is short of space, and what it tells a refused client
     scrub            state and schedule of the scrub
     pacing           tranquility, bandwidth limits and batch sizes for background work
+    forwarding       when a block goes to one replica only, which passes it on
     replica_choice   latency estimates and Maglev hashing for choosing a replica to read
 """

@@ -11,6 +11,9 @@ block's RESYNC row exists and is due at the same time or later.
 As a result, an earlier check is never lost to a later one. A later check is replaced by an earlier
 one, which restarts the deletion delay if the block turns out to be unreferenced.
 
+The index row of a forwarded block is due at time 0, and its value continues with the node that has
+the block and with its size. Older releases ignore the value.
+
 A LOST_BLOCK row tells the doctor that a queued block is not just late. It is removed with the
 entry. If the block has a copy, that counts as unreadable after a restart until it has been read.
 Releases up to 0.2.0 ignore the row.
@@ -53,6 +56,7 @@ ARRIVAL_US: Final = 10_000_000
 shortly."""
 
 _QUEUED: Final = b"\x01"
+_SIZE_BYTES: Final = 4
 _DROP: Final = b""
 """An empty value deletes a row from a local table."""
 
@@ -113,6 +117,23 @@ def resync_rows(
     """
     entry = ResyncEntry(due_us, errors, unreferenced_since_us)
     return [(due_key(due_us, block), _QUEUED), (entry_key(block), entry.encode())]
+
+
+def forwarded_rows(block: BlockHash, source: NodeId, size: int) -> list[Row]:
+    """Return the rows that queue a block that is to be fetched from `source`."""
+    (key, value), entry = resync_rows(block, 0)
+    return [(key, value + size.to_bytes(_SIZE_BYTES, "big") + source), entry]
+
+
+def forwarded_range() -> tuple[bytes, bytes]:
+    """Return the range of the keys of the index rows that `forwarded_rows` writes."""
+    return due_key(0, BlockHash(b"")), due_key(1, BlockHash(b""))
+
+
+def forwarded_of(key: bytes, value: bytes) -> tuple[BlockHash, NodeId, int]:
+    """Return the block, its source and its size from such a row."""
+    size, source = value[1 : 1 + _SIZE_BYTES], value[1 + _SIZE_BYTES :]
+    return due_of(key)[1], NodeId(source), int.from_bytes(size, "big")
 
 
 def lost_rows(block: BlockHash) -> list[Row]:
@@ -194,6 +215,11 @@ class LocalBlockState:
     rows. Otherwise it deletes nothing."""
     held_by_backup: bool = False
     """The block is `leased` by a backup. Only `BlockStore.state_for_deletion` finds that out."""
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether the block belongs on this node and is not here."""
+        return self.owner and self.live > 0 and not self.present
 
 
 class BlockStatus(IntEnum):

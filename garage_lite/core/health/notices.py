@@ -25,6 +25,7 @@ class NoticeKind(Enum):
     REBALANCING = "rebalancing"
     COPYING_PAUSED = "copying_paused"
     COPYING = "copying"
+    FORWARDING = "forwarding"
     EMPTYING = "emptying"
     CHECKING = "checking"
     COMPACTION_STOPPED = "compaction_stopped"
@@ -34,6 +35,8 @@ class Notice(NamedTuple):
     kind: NoticeKind
     names: tuple[str, ...] = ()
     """Display names of the nodes that it is about."""
+    size: int = 0
+    """For FORWARDING, the bytes that they have yet to receive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +51,8 @@ class NodeProgress:
     """It stores no data in the newest layout version, and still has data to hand over."""
     is_recovering: bool = False
     is_copying: bool = False
+    backlog_bytes: int = 0
+    """What it has yet to fetch from the other replicas of recent uploads."""
     is_checking: bool = False
     is_silent: bool = False
     """It is connected, but did not report its state."""
@@ -69,8 +74,9 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
     kinds = {kind for kind, _ in about}
     if is_changing and kinds.isdisjoint({NoticeKind.JOINING, NoticeKind.RETIRING}):
         kinds.add(NoticeKind.REBALANCING)
+    sizes = {NoticeKind.FORWARDING: sum(node.backlog_bytes for node in nodes)}
     return [
-        Notice(kind, tuple(name for each, name in about if each is kind))
+        Notice(kind, tuple(name for each, name in about if each is kind), sizes.get(kind, 0))
         for kind in NoticeKind
         if kind in kinds
     ]
@@ -92,6 +98,8 @@ def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
         yield NoticeKind.RECOVERING
     elif node.is_copying:
         yield NoticeKind.COPYING_PAUSED if node.refuses_blocks else NoticeKind.COPYING
+    if node.backlog_bytes:
+        yield NoticeKind.FORWARDING
     if node.is_emptying_disk:
         yield NoticeKind.EMPTYING
     if node.is_checking and not node.lacks_disk:

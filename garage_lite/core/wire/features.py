@@ -49,6 +49,7 @@ class Feature(Enum):
     EXTENDED_GRANTS = 4, "Access without permanent deletion, or to a folder with * or ?"
     THUMBNAILS = 4, "Storing thumbnails"
     RANGE_DIGESTS = 4, "Comparing replicas by key range"
+    FORWARDING = 4, "Forwarding blocks between replicas"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

@@ -86,6 +86,9 @@ class Workers:
             partial(use_of, store, layout),
         )
         self.resync.is_nowhere = blocks.fetcher.is_nowhere
+        self.resync.forwarded = blocks.service.expected
+        blocks.on_left_to_resync = self.resync.notify
+        blocks.resume_backlog()
         self.resync.start_bulk_fetch = partial(self._start_bulk_fetch, blocks, sync)
         self.scrub = ScrubWorker(store, state, self.variables, sync.entropy, scrub, sync.store)
         self._presence: PresenceCheck | None = None

@@ -343,6 +343,11 @@ def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: Metri
             "Whether the metadata store refuses writes until the next start",
             int(bool(status.failed)),
         ),
+        (
+            "forward_backlog_bytes",
+            "Bytes of recent uploads that this node has yet to fetch from another replica",
+            sum(context.workers.resync.forwarded.values()),
+        ),
         ("memory_bytes", "Anonymous memory of this process", sources.memory_bytes()),
     ):
         page.gauge(f"garage_lite_{name}", info, value)

@@ -31,7 +31,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import MEMORY_MESSAGES_IN, MEMORY_WINDOWS_IN
 from garage_lite.core.net.rpc.peers import ConnectListener, Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import CALL_SECONDS, Handler, RpcReply, RpcRequest, Session
-from garage_lite.core.net.rpc.transport import Link
+from garage_lite.core.net.rpc.transport import ADAPTIVE_FRAME_BYTES_MIN, SLOW_WRITE_SECONDS, Link
 from garage_lite.core.ports import Buffer
 from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
@@ -77,7 +77,7 @@ class SimLink:
 
     def __init__(self, network: SimNetwork, here: SimPeers, there: SimPeers) -> None:
         self.peer = there.node
-        self.body_bytes_max = WIDE_BODY_BYTES_MAX if here.node < there.node else BODY_BYTES_MAX
+        self._body_bytes_max = WIDE_BODY_BYTES_MAX if here.node < there.node else BODY_BYTES_MAX
         self.here = here
         self.there = there
         self.writable = True
@@ -95,6 +95,13 @@ class SimLink:
     @property
     def is_up(self) -> bool:
         return not self.closed.done()
+
+    @property
+    def body_bytes_max(self) -> int:
+        """Like a real link, it sends smaller frames through a slow uplink."""
+        rate = self._network.uplinks.get(self.here.node, math.inf)
+        quickly = max(rate * SLOW_WRITE_SECONDS / 4, ADAPTIVE_FRAME_BYTES_MIN)
+        return int(min(self._body_bytes_max, quickly))
 
     def send(self, body: bytes) -> None:
         self.under_way += len(body)

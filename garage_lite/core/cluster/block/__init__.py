@@ -9,6 +9,8 @@ package must not know which objects the blocks belong to.
     batch_commit       has the replicas commit their staged blocks, and counts the quorums
     service            RPC handlers that serve this node's blocks to peers
     sender             sends blocks and references to write quorums
+    forwarder          sends a block to one distant replica, and has the others fetch it there
+    backlog            the blocks that this node fetches in that way
     fetcher            hedged reads from peers, and transfer cost estimates
     bulk               serves many blocks to a peer in the order of the packs
     handoff            hands off blocks to their new owners

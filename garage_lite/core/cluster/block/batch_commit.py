@@ -18,7 +18,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
-from garage_lite.core.cluster.block.sender import PUT_SECONDS, BlockSender, StagedPut
+from garage_lite.core.cluster.block.sender import FOLLOWS, PUT_SECONDS, BlockSender, StagedPut
 from garage_lite.core.cluster.block.service import COMMIT, STAGED, BlockService
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import NodeId
@@ -81,10 +81,11 @@ class BatchCommit:
     async def _ask(self, node: NodeId) -> None:
         """Record one replica's vote on each of its blocks."""
         puts = [put for put in self._puts if node in put.sends]
-        in_transit = [put for put in puts if not put.sends[node].done()]
+        stageable = [put for put in puts if not put.is_forwarded or node == self._cluster.node]
+        in_transit = [put for put in stageable if not put.sends[node].done()]
         async with AsyncExitStack() as stack:
             if in_transit and self._is_distant(node):
-                early = self._ask_early(node, puts, in_transit)
+                early = self._ask_early(node, stageable, in_transit)
                 await stack.enter_async_context(in_background(early))
             await asyncio.wait([put.sends[node] for put in puts])
             staged = [put for put in puts if _is_only_staged(put, node)]
@@ -135,6 +136,6 @@ def _is_only_staged(put: StagedPut, node: NodeId) -> bool:
         put.votes.add_failure(node, error)
     elif send.result() == STAGED:
         return True
-    else:
+    elif send.result() != FOLLOWS:
         put.votes.add_response(node, True)
     return False

@@ -17,9 +17,11 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import ExitStack, suppress
 from functools import cached_property, partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.resync import forwarded_of, forwarded_range
 from garage_lite.core.cluster.block.bulk import BulkService
 from garage_lite.core.cluster.block.fetcher import BlockCosts, BlockFetcher
 from garage_lite.core.cluster.block.handoff import BlockHandoff
@@ -27,7 +29,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
 from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender, StagedPut
-from garage_lite.core.cluster.block.service import BlockService, ReferenceRow
+from garage_lite.core.cluster.block.service import EXPECT, FETCH, BlockService, ReferenceRow
 from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, retry_on_new_layout
@@ -43,6 +45,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.health.disks import SLOW_SECONDS
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import FORWARD_BACKLOG_BLOCKS
 from garage_lite.core.model.block_lists import decode_page
 from garage_lite.core.model.rowkeys import Table, block_of, data_id_of, table_of
 from garage_lite.core.net.rpc.peers import Cluster
@@ -52,6 +55,7 @@ from garage_lite.core.tasks import TaskSet, cancel_and_wait, gather_or_cancel
 from garage_lite.core.wire.features import Feature
 
 if TYPE_CHECKING:
+    from garage_lite.core.cluster.block.backlog import ForwardBacklog
     from garage_lite.core.cluster.block.local_batches import LocalBatches
 
 log = logging.getLogger(__name__)
@@ -99,6 +103,28 @@ class BlockCoordinator:
         self.handoff = BlockHandoff(cluster, layout, store, self.sender)
         self.pipelined_commit = PipelinedCommit(store, cluster, layout, self.service.block_stored)
         self.leases = ReadLeases(store.leases, cluster, layout, store.files.space)
+        self.on_left_to_resync: Callable[[], None] = lambda: None
+        """Called when a forwarded block could not be fetched from its source."""
+        cluster.endpoints.serve(EXPECT, lambda request: self._backlog.on_expect(request))
+        cluster.endpoints.serve(FETCH, lambda request: self._backlog.on_fetch(request))
+
+    @cached_property
+    def _backlog(self) -> ForwardBacklog:
+        """Its module is loaded only if a block is forwarded to this node."""
+        from garage_lite.core.cluster.block.backlog import ForwardBacklog
+
+        parts = self.store, self._cluster, self._layout, self.service, self.fetcher
+        return ForwardBacklog(*parts, lambda: self.on_left_to_resync())
+
+    def resume_backlog(self) -> None:
+        """Fetch the forwarded blocks that the last run has left."""
+        try:
+            batches = self.store.tables.durable().scan(*forwarded_range())
+            rows = (row for batch in batches for row in zip(*batch, strict=True))
+            for row in islice(rows, FORWARD_BACKLOG_BLOCKS):
+                self._backlog.resume(*forwarded_of(*row))
+        except (StorageFailed, DiskNotResponding) as error:
+            log.warning("Forwarded blocks are left to the resync queue: %s", error.message)
 
     async def put(
         self,
@@ -298,6 +324,8 @@ class BlockCoordinator:
         """Give in-flight sends to slow nodes a short time to finish, then shut down."""
         await self.sender.close(_CLOSE_SECONDS)
         await self._commits.cancel()
+        if "_backlog" in vars(self):
+            await self._backlog.close()
         await self.service.close()
         await self.fetcher.close()
         await self.leases.close()

@@ -115,6 +115,12 @@ class BlockFetcher:
         same errors as `get`."""
         return (await self._race(block, background=True))[0]
 
+    async def fetch_from(self, node: NodeId, block: BlockHash, *, urgent: bool) -> StoredBlock:
+        """Like `fetch`, but from one node, whose RPC errors propagate. With `urgent`, a client
+        waits for the block."""
+        attempt = _Attempt(node, asyncio.Event(), may_refuse=True)
+        return (await self._fetch_from(attempt, block, not urgent))[0]
+
     async def is_nowhere(self, block: BlockHash, may_ask: bool) -> bool:
         """Return whether no peer has a block, without fetching it. False if that is unknown."""
         for node in self.others(block):

@@ -102,6 +102,8 @@ class BlockSend:
     def __init__(self) -> None:
         self.last_progress = asyncio.get_running_loop().time()
         """The time of the last progress."""
+        self.on_sent: Callable[[], None] = lambda: None
+        """Called when the link has taken the last byte."""
         self.task: asyncio.Task[Any]
 
     def record_progress(self) -> None:

@@ -174,8 +174,7 @@ class BlockStore:
 
         Such a block was here, because a reference that arrives without its block queues a fetch.
         """
-        state = self.local_state(block)
-        return state.owner and state.live > 0 and not state.present and self.entry(block) is None
+        return self.local_state(block).is_missing and self.entry(block) is None
 
     async def queue_resync(self, block: BlockHash, after_us: int = 0) -> None:
         """Durably queue a block for resync, due `after_us` from now."""

@@ -5,6 +5,9 @@ layout version has it, with its references. Sends to slow nodes continue in the 
 flow_control.py). If a send fails or is abandoned, that node is sent only the references, and it
 fetches the block itself when it can.
 
+If this node's uplink is the bottleneck, only one of the distant owners is sent the block, and the
+others fetch it from there (see forwarder.py).
+
 During a layout change, the replicas of older versions get only the references, and only after the
 block has reached its quorum. A refused upload therefore leaves no reference to a block that no node
 has.
@@ -22,10 +25,10 @@ import itertools
 import logging
 import traceback
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack
-from functools import partial
-from typing import Any, Final, NamedTuple
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.block.format import StoredBlock, plain_size
@@ -51,7 +54,7 @@ from garage_lite.core.disk.block.jobs import WATCH_SECONDS
 from garage_lite.core.errors import StaleLayout, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup, NodeSet
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import FORWARDED_BYTES_MIN, KIB, MIB
 from garage_lite.core.model.rowkeys import partition_of_row
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.net.rpc.session import extend_deadline
@@ -62,6 +65,9 @@ from garage_lite.core.tasks import TaskSet, cancel_and_wait
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK, NORMAL
+
+if TYPE_CHECKING:
+    from garage_lite.core.cluster.block.forwarder import ForwardedPut, Forwarder
 
 log = logging.getLogger(__name__)
 
@@ -82,7 +88,7 @@ BUSY_SECONDS: Final = 0.02
 BUSY_SECONDS_MAX: Final = 0.5
 """Bounds of the exponential backoff before retrying a node that reported it was busy."""
 IN_REQUEST_BYTES_MAX: Final = 32 * KIB
-"""Up to this size, a block that is not staged is part of its request. A stream would cost more than
+"""Below this size, a block that is not staged is part of its request. A stream would cost more than
 copying it."""
 _PIECES_PER_SECOND: Final = 16
 _FAST_BYTES: Final = 8 * MIB
@@ -90,6 +96,8 @@ _FAST_BYTES: Final = 8 * MIB
 shared it may also end together."""
 BACKGROUND_CALLS_MAX: Final = 256
 """Maximum number of in-flight requests that send references to nodes that missed the block."""
+FOLLOWS: Final = "follows"
+"""The result of a send to a node that gets the block from another one, after its quorum."""
 
 
 class StagedPut:
@@ -107,6 +115,8 @@ class StagedPut:
         self.unsent: Sequence[Update] = ()
         """The other rows, if they have different replicas. The commit writes them."""
         self.sends: dict[NodeId, asyncio.Task[str | None]] = {}
+        self.is_forwarded = False
+        """If so, some replicas will not stage the block, and no commit may wait for it there."""
         self.layout_version = 0
         self.ack_lock = ExitStack()
         self.votes = QuorumRound((), bool)
@@ -161,6 +171,17 @@ class BlockSender:
             partial(log.debug, "block references could not be sent to a node: %s")
         )
 
+    @cached_property
+    def forwarder(self) -> Forwarder:
+        """A single node never loads its module."""
+        from garage_lite.core.cluster.block.forwarder import Forwarder
+
+        return Forwarder(self._cluster)
+
+    def may_forward(self, size: int) -> bool:
+        """Return whether blocks of this stored size are measured, and forwarded if that helps."""
+        return size >= FORWARDED_BYTES_MIN and self._supports(Feature.FORWARDING)
+
     def has_same_replicas(self, block: BlockHash, rows: Sequence[Update]) -> bool:
         """Return whether the block and `rows` have exactly the same replicas.
 
@@ -198,22 +219,16 @@ class BlockSender:
         with self._layout.writing() as lookup:
             partition = partition_of(block)
             votes = QuorumRound(lookup.write_sets(partition, data=True), bool)
-            owners = lookup.block_writers(partition)
-            sends: dict[BlockSend, NodeId] = {}
             on_owners = asyncio.Event()
-            for node in _nodes(votes.sets):
-                sending = BlockSend()
-                sending.task = asyncio.create_task(
-                    self._send(sending, lookup, node, put)
-                    if node in owners
-                    else self._send_references_after(on_owners, lookup, node, references)
-                )
-                sending.task.add_done_callback(_clear_frames)
-                sends[sending] = node
+            forwarded = None
+            if self.may_forward(stored.size):
+                forwarded = self.forwarder.begin(lookup, stored.size, references, rows)
+            sends = self._start_sends(lookup, put, on_owners, forwarded)
             if staged is not None:
                 staged.ack_lock.enter_context(self._layout.writing())
                 staged.references, staged.companions = references, rows
                 staged.sends = {node: sending.task for sending, node in sends.items()}
+                staged.is_forwarded = forwarded is not None
                 staged.layout_version = lookup.versions[-1]
                 staged.votes = QuorumRound(votes.sets, bool)
                 staged.started.set()
@@ -225,15 +240,46 @@ class BlockSender:
                 if isinstance(error, TimeoutError):
                     raise Unavailable("a block transfer timed out") from error
                 raise
+            finally:
+                if forwarded is not None:
+                    forwarded.end()
         for sending, node in sends.items():
             if staged is None and node not in votes.responses:
                 on_done = partial(self._send_references_on_failure, node, references, rows)
                 sending.task.add_done_callback(on_done)
-        late = [sending for sending in sends if not sending.is_done]
+        late = [
+            sending
+            for sending, node in sends.items()
+            if not (sending.is_done or (forwarded is not None and forwarded.follows(node)))
+        ]
         if staged is not None:
             await self.stragglers.adopt_staged(stored.size, late, loop.time() - start)
         elif late:
             await self.stragglers.adopt(stored.size, late, max_wait_seconds=loop.time() - start)
+
+    def _start_sends(
+        self, lookup: Lookup, put: _Put, on_owners: asyncio.Event, forwarded: ForwardedPut | None
+    ) -> dict[BlockSend, NodeId]:
+        partition = partition_of(put.block)
+        sends: dict[BlockSend, NodeId] = {}
+        for node in _nodes(lookup.write_sets(partition, data=True)):
+            sending = BlockSend()
+            work: Coroutine[Any, Any, Any]
+            if node not in lookup.block_writers(partition):
+                work = self._send_references_after(on_owners, lookup, node, put.references)
+            elif forwarded is not None and node in forwarded.route.followers:
+                work = self._send_unless_forwarded(sending, lookup, node, put, forwarded)
+            elif forwarded is not None and node == forwarded.route.source:
+                # Only a committed block can be fetched, so the source does not stage it.
+                work = self._send(sending, lookup, node, put._replace(ticket=None), forwarded)
+            else:
+                work = self._send(sending, lookup, node, put)
+            sending.task = asyncio.create_task(work)
+            sending.task.add_done_callback(_clear_frames)
+            sends[sending] = node
+        if forwarded is not None:
+            forwarded.start({node: sending.task for sending, node in sends.items()})
+        return sends
 
     async def push(self, node: NodeId, block: BlockHash, stored: StoredBlock) -> None:
         """Send a block at background priority to a node that references it but lacks the file. RPC
@@ -266,18 +312,39 @@ class BlockSender:
         """Wait up to `seconds` for in-flight sends, then cancel them."""
         await self.stragglers.close(seconds)
         await self._background.cancel()
+        if "forwarder" in vars(self):
+            await self.forwarder.close()
 
     # --- sending to one node
 
-    async def _send(self, sending: BlockSend, lookup: Lookup, node: NodeId, put: _Put) -> Any:
+    async def _send_unless_forwarded(
+        self, sending: BlockSend, lookup: Lookup, node: NodeId, put: _Put, forwarded: ForwardedPut
+    ) -> Any:
+        if await forwarded.must_send(node):
+            sending.record_progress()
+            return await self._send(sending, lookup, node, put)
+        return FOLLOWS if forwarded.follows(node) else None
+
+    async def _send(
+        self,
+        sending: BlockSend,
+        lookup: Lookup,
+        node: NodeId,
+        put: _Put,
+        forwarded: ForwardedPut | None = None,
+    ) -> Any:
+        """`forwarded` is given if `node` is its source."""
         if node == self._cluster.node:
             # Unlike the write, this wait can be cancelled. The disk's threads set no event.
             while self._service.is_disk_slow():  # noqa: ASYNC110
                 await asyncio.sleep(WATCH_SECONDS)
             return await self._service.keep(*put, verify=False)
         size = put.stored.size
-        is_small = size <= IN_REQUEST_BYTES_MAX and put.ticket is None
-        async with self._windows[node].reserve(size):
+        is_small = size < IN_REQUEST_BYTES_MAX and put.ticket is None
+        async with self._windows[node].reserve(size), AsyncExitStack() as stack:
+            if self.may_forward(size):
+                turn = self.forwarder.turn(node, forwarded)
+                sending.on_sent = await stack.enter_async_context(turn)
             for failures in itertools.count(1):
                 try:
                     if is_small and self._supports(Feature.BLOCKS_IN_REQUESTS):
@@ -303,6 +370,7 @@ class BlockSender:
         recent_bytes = 0 if background else self._windows[node].recent_bytes
         is_fast = recent_bytes >= _FAST_BYTES
         piece_bytes = recent_bytes // _PIECES_PER_SECOND if is_fast else PIECE_BYTES
+        is_timed = not background and self.may_forward(stored.size)
         try:
             async with asyncio.timeout(STALL_SECONDS) as deadline:
 
@@ -314,19 +382,23 @@ class BlockSender:
                         sending.record_progress()
                         extend_deadline(deadline, STALL_SECONDS)
                         yield piece
+                    sending.on_sent()
 
-                reply = await self._cluster.call(
+                call = partial(
+                    self._cluster.call,
                     node,
                     PUT,
-                    payload,
+                    [*payload, None, True] if is_timed else payload,
                     timeout=BACKGROUND_SECONDS if background else PUT_SECONDS,
                     priority=BACKGROUND if background else BULK,
                     stream=pieces(),
                     window=window_for(stored.size),
                 )
+                if is_timed:
+                    return await self.forwarder.timed(node, stored.size, call())
+                return (await call()).payload
         except TimeoutError as error:
             raise Unavailable("a node stopped receiving a block") from error
-        return reply.payload
 
     async def _send_references_after(
         self, ready: asyncio.Event, lookup: Lookup, node: NodeId, references: Sequence[ReferenceRow]

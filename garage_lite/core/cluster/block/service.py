@@ -1,9 +1,11 @@
 """The RPC service through which peers store and read this node's blocks.
 
     block/put    [layout version, block, compressed, uncompressed size, stored size, references,
-                 rows, background?, ticket | nil] and a stream with the block in stored form, or
-                 the block as a last member -> nil if it is durable, or "staged"
+                 rows, background?, ticket | nil, block | nil, timed?] and, unless it has the
+                 block, a stream with it in stored form -> nil if it is durable, or "staged";
+                 if timed, [that, seconds since the block arrived, bytes in the backlog]
     block/commit see replica_batches.py
+    block/expect, block/fetch  see backlog.py
     block/refer  [layout version, references, rows]
                                         -> [whether the file is present, ...], one per reference
     block/get    [block, background?, refuse if the disk is slow?]
@@ -40,10 +42,11 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextlib import AsyncExitStack
+from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
-from garage_lite.core.block.resync import ARRIVAL_US, BlockStatus, resync_rows
+from garage_lite.core.block.resync import ARRIVAL_US, BlockStatus, Row, resync_rows
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -87,6 +90,8 @@ log = logging.getLogger(__name__)
 PUT: Final = "block/put"
 COMMIT: Final = "block/commit"
 REFER: Final = "block/refer"
+EXPECT: Final = "block/expect"
+FETCH: Final = "block/fetch"
 GET: Final = "block/get"
 HAS: Final = "block/has"
 SIZES: Final = "block/sizes"
@@ -131,6 +136,17 @@ class ReferenceRow(NamedTuple):
         return block_of(self.key)
 
 
+class Expectation(IntEnum):
+    """A replica's answer when it is to fetch a block from another one. It has the references."""
+
+    ACCEPTED = 0
+    PRESENT = 1
+    """It has the block already."""
+    BACKLOG_FULL = 2
+    NO_ROOM = 3
+    """It can't store blocks now."""
+
+
 class BlockService:
     """Access to this node's blocks, by direct calls locally and by RPC for peers."""
 
@@ -143,6 +159,8 @@ class BlockService:
         self.background = ByteSemaphore(BACKGROUND_BYTES_MAX)
         self.block_stored = asyncio.Event()
         """Set and immediately cleared whenever a block has been stored with its rows."""
+        self.expected: dict[BlockHash, int] = {}
+        """The stored sizes of the blocks in the backlog (see backlog.py)."""
         self._batches: ReplicaBatches | None = None
         self._closed = False
 
@@ -234,6 +252,25 @@ class BlockService:
                 # arrived.
                 await store.queue_resync(block)
 
+    async def keep_if_missing(self, block: BlockHash, stored: StoredBlock) -> None:
+        """Durably store a verified block whose references have come before it."""
+        await _run_to_completion(self._keep_if_missing(block, stored))
+
+    async def _keep_if_missing(self, block: BlockHash, stored: StoredBlock) -> None:
+        store = self._store
+        async with store.locks.hold(block):
+            if store.local_state(block).is_missing:
+                affinity = store.affinity_of(block)
+                await store.files.put_stored(block, stored, verify=False, affinity=affinity)
+
+    def timed_response(self, result: Any, arrived: float) -> list[Any]:
+        """Add what a coordinator needs to measure its uplink (see `Forwarder.timed`).
+
+        `arrived` is the event loop's time at the last byte of the request's blocks.
+        """
+        seconds = float(asyncio.get_running_loop().time() - arrived)
+        return [result, seconds, sum(self.expected.values())]
+
     def _any_live(self, references: Sequence[ReferenceRow]) -> bool:
         latest = self._store.tables.latest()
         found = [latest.get(reference.key) for reference in references]
@@ -244,11 +281,13 @@ class BlockService:
         references: Sequence[ReferenceRow],
         companions: Sequence[Update] = (),
         over_limit: bool = False,
+        *,
+        fetch_rows: Sequence[Row] | None = None,
     ) -> list[bool]:
         """Durably store references and their `companions` rows, without the blocks.
 
         For each reference, return whether its block's file is present and safe from deletion. A
-        missing block is queued to be fetched in case no put follows.
+        missing block is queued to be fetched in case no put follows, by `fetch_rows` if given.
         """
         store = self._store
         now_us = store.clock.now_us()
@@ -257,7 +296,7 @@ class BlockService:
             if not store.is_known_present(block):
                 stays = self._layout.node in self._layout.lookup.block_writers(partition_of(block))
                 due_us = now_us + (ARRIVAL_US if stays else FORMER_OWNER_DELAY_US)
-                rows += [Update(*row) for row in resync_rows(block, due_us)]
+                rows += [Update(*row) for row in fetch_rows or resync_rows(block, due_us)]
         await self._write(rows, over_limit)
         here = {}
         for reference in references:
@@ -280,7 +319,7 @@ class BlockService:
         now_ms = self._store.clock.now_ms()
         await self._store.replica.apply(rows, now_ms, None, False, over_limit=over_limit)
 
-    async def _on_put(self, request: RpcRequest) -> str | None:
+    async def _on_put(self, request: RpcRequest) -> Any:
         match request.payload:
             case [
                 int() as version,
@@ -294,8 +333,8 @@ class BlockService:
                 *more,
             ] if request.stream is not None or (len(more) > 1 and isinstance(more[1], bytes)):
                 ticket = more[0] if more and _is_ticket(more[0]) else None
-                block = _block(name)
-                references, rows = _references(sent, block), _companion_rows(companions)
+                block = read_block(name)
+                references, rows = read_references(sent, block), read_companion_rows(companions)
             case _:
                 raise InvalidArgument("a peer sent a malformed block message")
         if not (0 <= plain <= BLOCK_BYTES_MAX and 0 <= size <= STORED_BYTES_MAX):
@@ -311,7 +350,9 @@ class BlockService:
             if stored.size != size or plain_size(stored) != plain:
                 raise BlockCorrupt(f"block {block.hex()} is not as long as announced")
             self._layout.refuse_stale(request.peer, version)
-            return await self.keep(block, stored, references, rows, ticket, verify=True)
+            arrived = asyncio.get_running_loop().time()
+            result = await self.keep(block, stored, references, rows, ticket, verify=True)
+        return self.timed_response(result, arrived) if more[2:3] == [True] else result
 
     async def _on_commit(self, request: RpcRequest) -> list[bool]:
         match request.payload:
@@ -354,8 +395,8 @@ class BlockService:
         match request.payload:
             case [int() as version, list() as sent, list() as companions, *more]:
                 self._layout.refuse_stale(request.peer, version)
-                rows, over_limit = _companion_rows(companions), more[:1] == [True]
-                return await self.add_references(_references(sent), rows, over_limit)
+                rows, over_limit = read_companion_rows(companions), more[:1] == [True]
+                return await self.add_references(read_references(sent), rows, over_limit)
         raise InvalidArgument("a peer sent a malformed references message")
 
     # --- serving
@@ -363,7 +404,7 @@ class BlockService:
     async def _on_get(self, request: RpcRequest) -> RpcReply:
         match request.payload:
             case [bytes() as name, bool() as background, *more]:
-                block, may_refuse = _block(name), more[:1] == [True]
+                block, may_refuse = read_block(name), more[:1] == [True]
             case _:
                 raise InvalidArgument("a peer sent a malformed block request")
         size = self._store.files.stored_size(block)
@@ -462,7 +503,7 @@ def _is_ticket(sent: Any) -> bool:
     return isinstance(sent, bytes) and len(sent) <= _PAGE_KEY_BYTES
 
 
-def _block(name: Any) -> BlockHash:
+def read_block(name: Any) -> BlockHash:
     if not isinstance(name, bytes) or len(name) != BLOCK_HASH_BYTES:
         raise InvalidArgument("a peer sent an invalid block hash")
     return BlockHash(name)
@@ -471,10 +512,10 @@ def _block(name: Any) -> BlockHash:
 def _blocks(sent: Any) -> list[BlockHash]:
     if not isinstance(sent, list) or len(sent) > BLOCKS_PER_REQUEST_MAX:
         raise InvalidArgument("a peer asked for too many blocks at once")
-    return [_block(name) for name in sent]
+    return [read_block(name) for name in sent]
 
 
-def _references(sent: list[Any], block: BlockHash | None = None) -> list[ReferenceRow]:
+def read_references(sent: list[Any], block: BlockHash | None = None) -> list[ReferenceRow]:
     """Parse and validate references from a peer, so that no other rows can be written this way.
 
     If `block` is given, all references must be to that block.
@@ -498,7 +539,7 @@ def _references(sent: list[Any], block: BlockHash | None = None) -> list[Referen
     return found
 
 
-def _companion_rows(sent: list[Any]) -> list[Update]:
+def read_companion_rows(sent: list[Any]) -> list[Update]:
     if len(sent) > REFERENCES_MAX:
         raise InvalidArgument("a peer sent too many rows at once")
     found: list[Update] = []

@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from contextlib import aclosing
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.pacing import Tranquilizer
@@ -170,7 +170,7 @@ class MissingBlocks(NamedTuple):
     failed: int
     """Those that no peer has, or that several attempts to fetch did not bring."""
     waiting: int
-    """Those that are about to be fetched. At most SAMPLE_BLOCKS are counted."""
+    """Those that are about to be fetched, unless forwarded. At most SAMPLE_BLOCKS are counted."""
 
 
 async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
@@ -183,7 +183,7 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
     await queue.count()
     total = queue.persistent_errors
     failed = list(islice(_failed_blocks(queue), SAMPLE_BLOCKS))
-    due = list(islice(_due_blocks(store), SAMPLE_BLOCKS))
+    due = list(islice(_due_blocks(queue), SAMPLE_BLOCKS))
     if not (failed or due):
         return MissingBlocks(0, 0)
     missing = set()
@@ -214,15 +214,16 @@ def _failed_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
                     yield block_of(key)
 
 
-def _due_blocks(store: BlockStore) -> Iterator[BlockHash]:
+def _due_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
     """Yield the blocks that have not failed yet and are due, or whose references just arrived."""
+    store = queue.store
     end_us = store.clock.now_us() + ARRIVAL_US + 1
     start, end = (due_key(at_us, BlockHash(b"")) for at_us in (0, end_us))
     # Use the same view as for failed blocks, so that a block that is just failing is in one list.
     rows = store.tables.durable()
     for keys, _ in islice(rows.scan(start, end), _SCAN_BATCHES_MAX):
-        for key in keys[:SAMPLE_BLOCKS]:
-            _, block = due_of(key)
+        blocks = (due_of(key)[1] for key in keys)
+        for block in islice(filterfalse(queue.forwarded.__contains__, blocks), SAMPLE_BLOCKS):
             entry = rows.get(entry_key(block))
             if entry is not None and not ResyncEntry.decode(entry).errors:
                 yield block

@@ -15,7 +15,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import repeat
 from typing import Final, NamedTuple
 
@@ -146,6 +146,8 @@ class ResyncQueue:
         self.gate = FetchGate(store.files, store.clock)
         self.is_nowhere: Callable[[BlockHash, bool], Awaitable[bool]] | None = None
         """`BlockFetcher.is_nowhere`, with which a loss is noticed while fetches are paused."""
+        self.forwarded: Mapping[BlockHash, int] = {}
+        """The sizes of the blocks that `ForwardBacklog` fetches. Their entries are passed over."""
         self._passed_to = _QUEUE_START
         """The entries before this key have been seen while fetches were paused."""
         self._pass_again_us = 0
@@ -358,7 +360,7 @@ class ResyncQueue:
         for keys, _ in self.store.tables.latest().scan(start, end):
             for key in keys:
                 due_us, block = due_of(key)
-                if block not in self._busy:
+                if block not in self._busy and block not in self.forwarded:
                     last = key
                     found.setdefault(block, due_us)
                     if len(found) == AHEAD_BLOCKS:
@@ -535,10 +537,8 @@ class ResyncQueue:
         def guard() -> None:
             if self.store.entry(block) != seen:
                 raise ResyncEntryChanged
-            if entry is None and not later:
-                facts = self.store.local_state(block)
-                if facts.owner and facts.live and not facts.present:
-                    raise ResyncEntryChanged
+            if entry is None and not later and self.store.local_state(block).is_missing:
+                raise ResyncEntryChanged
 
         if entry is not None:
             rows = requeued_rows(block, due_us, entry)

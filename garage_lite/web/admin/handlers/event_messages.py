@@ -75,9 +75,10 @@ def objects_text(detail: Mapping[str, Any], language: str) -> str:
     return f"{translate(language, 'loss.objects', n=total)} {', '.join([*names, *more])}"
 
 
-def notice_text(kind: str, names: Sequence[str], language: str = "en") -> str:
+def notice_text(kind: str, names: Sequence[str], language: str = "en", megabytes: int = 0) -> str:
     """Describe a notice (core/health/notices.py)."""
-    return translate(language, f"notice.{kind}", n=len(names), names=", ".join(names))
+    listed = ", ".join(names)
+    return translate(language, f"notice.{kind}", n=len(names), names=listed, megabytes=megabytes)
 
 
 def sample_message(language: str, cluster: str, node: str, name: str = "") -> AlertMessage:

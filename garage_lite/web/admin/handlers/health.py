@@ -12,13 +12,18 @@ from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
+from garage_lite.core.health.notices import Notice
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import event_json
 from garage_lite.web.admin.handlers.health_probes import display_name, safety, situation
-from garage_lite.web.admin.handlers.health_reports import cluster_state, file_system_warnings
+from garage_lite.web.admin.handlers.health_reports import (
+    backlog_bytes,
+    cluster_state,
+    file_system_warnings,
+)
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
@@ -107,13 +112,15 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
         if report.get("fetching") or report.get("comparing")
     }
     fetching = {node for node, report in state.reports.items() if report.get("fetching")}
-    found = safety(context, [problem for problem, _ in state.problems], unsure, fetching)
+    following = {node for node, report in state.reports.items() if backlog_bytes(report)}
+    conditions = [problem for problem, _ in state.problems]
+    found = safety(context, conditions, unsure, fetching | following, following)
     problems = problems_of(state.problems, situation(context, found))
     current = context.layout.history.current
     return {
         "safety": _safety_json(found),
         "troubles": [_problem_json(problem) for problem in problems],
-        "notices": [{"kind": each.kind.value, "names": list(each.names)} for each in state.notices],
+        "notices": [_notice_json(each) for each in state.notices],
         "durability": durability_json(current, context.layout.mode),
         "zoneWarnings": zone_warnings(current),
         "fileSystemWarnings": file_system_warnings(context, state),
@@ -137,6 +144,11 @@ async def remove_lost_nodes(context: AdminContext, fields: AdminFields) -> Any:
     from garage_lite.web.admin.handlers.lost_nodes import remove
 
     await remove(context, fields)
+
+
+def _notice_json(notice: Notice) -> dict[str, Any]:
+    size = {"megabytes": -(-notice.size // 1_000_000)} if notice.size else {}
+    return {"kind": notice.kind.value, "names": list(notice.names), **size}
 
 
 def _safety_json(found: Safety) -> dict[str, Any]:

@@ -251,11 +251,12 @@ def safety(
     problems: Sequence[HealthCondition] = (),
     unsure: Collection[str] = (),
     fetching: Collection[str] = (),
+    following: Collection[str] = (),
 ) -> Safety:
     """Return the redundancy of the worst partition, considering both rows and blocks.
 
     `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
-    that lack blocks.
+    that lack blocks. Those in `following` lack forwarded blocks, each of which a quorum has.
     """
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
@@ -280,10 +281,8 @@ def safety(
         problem.kind is ConditionKind.CLOCK_WRONG and problem.fails_writes for problem in problems
     )
     behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
-    replicas = [intact.intersection(replica_set.nodes) for replica_set in writers]
-    # If all replicas are catching up, each gets its missing data from another, so together they
-    # count as one copy.
-    live_copies = [len(nodes - behind) or min(len(nodes), 1) for nodes in replicas]
+    receiving = {node for node in up if node.hex() in following}
+    live_copies = [_live_copies(each, intact, behind, receiving) for each in writers]
     writable = not refuses_clients and all(
         sum(node in able for node in replica_set.nodes) >= replica_set.needed
         for replica_set in writers
@@ -297,3 +296,13 @@ def safety(
         for replica_set in readers
     )
     return Safety(copies, min(live_copies), writable, readable)
+
+
+def _live_copies(
+    replicas: NodeSet, intact: set[NodeId], behind: set[NodeId], receiving: set[NodeId]
+) -> int:
+    nodes = intact.intersection(replicas.nodes)
+    lacking = min(len((nodes - behind) & receiving), len(replicas.nodes) - replicas.needed)
+    # If all replicas are catching up, each gets its missing data from another, so together they
+    # count as one copy.
+    return len(nodes - behind) - lacking if nodes - behind else min(len(nodes), 1)

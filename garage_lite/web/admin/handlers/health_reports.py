@@ -73,6 +73,7 @@ def _report(
         "checking": seen.is_checking,
         "comparing": context.workers.sync.has_uncompared_shards(),
         "fetching": seen.is_fetching,
+        "forwardBacklogBytes": sum(context.workers.resync.forwarded.values()),
         "gaining": context.workers.block_moves.has_unchecked_partitions(),
         "emptying": any(Cause.EMPTYING in disk.health.causes for disk in seen.disks),
         "alarms": peer_alarms(context),
@@ -80,6 +81,12 @@ def _report(
         "resyncQueueLen": context.workers.resync.length,
         "fileSystemWarnings": [each.as_json() for each in context.facts.file_system_warnings],
     }
+
+
+def backlog_bytes(report: Mapping[str, Any]) -> int:
+    """Return what a node has yet to fetch of the blocks that were forwarded to it."""
+    found = report.get("forwardBacklogBytes")
+    return found if isinstance(found, int) else 0
 
 
 def file_system_warnings(context: AdminContext, state: ClusterState) -> list[dict[str, Any]]:
@@ -185,6 +192,7 @@ def _progress(
         is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),
         is_copying=is_fetching or is_catching_up(context, node),
+        backlog_bytes=backlog_bytes(report),
         is_checking=bool(report.get("checking") or report.get("comparing")),
         is_silent=is_silent,
         has_alarm=bool(report.get("alarms")),

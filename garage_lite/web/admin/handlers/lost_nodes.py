@@ -19,7 +19,7 @@ from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.cluster import is_catching_up, quorum_nodes
 from garage_lite.web.admin.handlers.health_probes import display_name
-from garage_lite.web.admin.handlers.health_reports import cluster_state
+from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster_state
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -52,6 +52,7 @@ async def _assess(context: AdminContext) -> _Assessment:
         for node in quorum_nodes(context)
         if (report := state.reports.get(node.hex())) is not None
         and not any(report.get(work) for work in ("fetching", "gaining", "checking", "comparing"))
+        and not backlog_bytes(report)
         and not is_catching_up(context, node)
         and node.hex() not in damaged
     }
