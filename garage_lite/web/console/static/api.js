@@ -88,17 +88,19 @@ export async function onNode(node, operation, body, password) {
  * Call `fetchData` now and, if `seconds` is set, at that interval while the page is visible.
  *
  * Returns {data, error, reload}. If a later call fails, `data` keeps the last good response.
+ * `fetchData` gets a signal that aborts when its result is no longer wanted.
  */
 export function useQuery(fetchData, inputs, seconds = 0) {
   const [state, setState] = useState({});
-  const latestRequest = useRef(0);
+  const latestRequest = useRef(null);
   const reload = useCallback(async () => {
-    const requestId = ++latestRequest.current;
+    latestRequest.current?.abort();
+    const { signal } = (latestRequest.current = new AbortController());
     try {
-      const data = await fetchData();
-      if (requestId === latestRequest.current) setState({ data });
+      const data = await fetchData(signal);
+      if (!signal.aborted) setState({ data });
     } catch (error) {
-      if (requestId === latestRequest.current) setState((before) => ({ data: before.data, error }));
+      if (!signal.aborted) setState((before) => ({ data: before.data, error }));
     }
   }, inputs);
   useEffect(() => {
@@ -119,7 +121,7 @@ export function useQuery(fetchData, inputs, seconds = 0) {
     return () => {
       clearTimeout(timer);
       timer = null;
-      latestRequest.current += 1;
+      latestRequest.current?.abort();
       document.removeEventListener("visibilitychange", onVisibilityChange);
     };
   }, inputs);

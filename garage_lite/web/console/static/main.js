@@ -8,8 +8,8 @@ import { html, render } from "./view.js";
 const theme = localStorage.getItem("theme");
 if (theme) document.documentElement.dataset.theme = theme;
 try {
-  await loadTexts(preferredLanguage());
-  Object.assign(user, await request("/api/session"));
+  const [session] = await Promise.all([request("/api/session"), loadTexts(preferredLanguage())]);
+  Object.assign(user, session);
 } catch (error) {
   // The login page says what is wrong. On a phone's home screen, a blank page can't be reloaded.
   if (error.status === 503) location.assign(`/login${location.hash}`);

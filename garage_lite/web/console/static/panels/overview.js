@@ -13,46 +13,57 @@ import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];
 
-async function fetchOverview() {
-  const [health, status, statistics, workers, current, events] = await Promise.all([
-    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), fetchStatistics(),
-    onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterTroubles"), read("ListClusterEvents"),
+const hasReason = ({ detail }) => detail?.reason;
+
+async function fetchHealth() {
+  const [health, status, current] = await Promise.all([
+    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("ListClusterTroubles"),
   ]);
-  // A node can be up but unable to serve reads, for example during recovery. The failed request is
-  // better evidence than the reported health.
-  health.failsReads = !statistics;
-  if (workers.length || [...current.troubles, ...events].some(({ detail }) => detail?.reason)) await loadServerTexts();
-  return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), statistics, workers, current, events };
+  if (current.troubles.some(hasReason)) await loadServerTexts();
+  return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), current };
+}
+
+async function fetchActivity() {
+  const [workers, events] = await Promise.all([onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterEvents")]);
+  if (workers.length || events.some(hasReason)) await loadServerTexts();
+  return { workers, events };
 }
 
 /**
- * Return the statistics, or null without a quorum, so that the rest of the page still shows during
- * an outage.
+ * Return the statistics, or null without a quorum. An abandoned request is aborted, because it
+ * would hold one of the browser's six connections.
  */
-export async function fetchStatistics() {
+export async function fetchStatistics(signal) {
   try {
-    return await read("GetClusterStatistics");
+    return await read("GetClusterStatistics", {}, { signal });
   } catch (error) {
     if (error.status === 503) return null;
     throw error;
   }
 }
 
+/** The health, with its problems, waits for no other request. */
 export function Panel() {
-  const result = useQuery(fetchOverview, [], 5);
+  const result = useQuery(fetchHealth, [], 5);
+  const statistics = useQuery(fetchStatistics, [], 5);
+  const activity = useQuery(fetchActivity, [], 5);
+  // A node can be up but unable to serve reads, for example during recovery. The failed request is
+  // better evidence than the reported health.
+  const failsReads = statistics.data === null;
+  const part = (query, show) => (!result.error || query.data) && html`
+    <${QueryResult} result=${result.error ? { data: query.data } : query}>${show}<//>`;
   return html`
     <${Title}>${t("shell.overview")}<//>
-    <${QueryResult} result=${result}>${({ health, nodes, statistics, workers, current, events }) => html`
-      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary(health, current, nodes)}>
-        <${Problems} problems=${current.troubles} nodes=${nodes} reload=${result.reload} /><//>
+    <${QueryResult} result=${result}>${({ health, nodes, current }) => html`
+      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads }, current, nodes)}>
+        <${Problems} problems=${current.troubles} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
       <${NewVersion} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
       ${nodes.every(({ isUp }) => isUp) && html`<${Protection} isCluster=${nodes.length > 1} />`}
-      ${statistics && html`<div class="grid"><${Capacity} statistics=${statistics} nodes=${nodes} /><${Contents} statistics=${statistics} /></div>`}
+      ${!failsReads && part(statistics, (data) => html`<div class="grid"><${Capacity} statistics=${data} nodes=${nodes} /><${Contents} ...${data} /></div>`)}
       <${Nodes} nodes=${nodes} />
-      ${workers.length > 0 && html`<${Workers} workers=${workers} />`}
-      <${Events} events=${events} />`}<//>
+      ${part(activity, ({ workers, events }) => html`${workers.length > 0 && html`<${Workers} workers=${workers} />`}<${Events} events=${events} />`)}`}<//>
     <${Traffic} />`;
 }
 
@@ -87,11 +98,12 @@ function Capacity({ statistics, nodes }) {
     <p class="soft small-text">${t("capacity.used", { share: percent(share) })}</p></section>`;
 }
 
-const Contents = ({ statistics }) => html`
+/** The node may leave the totals out. */
+const Contents = ({ totalObjectBytes: size, totalObjectCount: n, bucketCount }) => html`
   <section class="card stack tight"><h2>${t("contents.title")}</h2>
-    <p class="big">${bytes(statistics.totalObjectBytes ?? 0)}</p>
-    <p class="soft">${t("contents.objects", { n: statistics.totalObjectCount ?? 0 })}</p>
-    <p><a href=${to("buckets")}>${t("contents.buckets", { n: statistics.bucketCount ?? 0 })}</a></p></section>`;
+    <p class="big">${size == null ? "–" : bytes(size)}</p>
+    ${n != null && html`<p class="soft">${t("contents.objects", { n })}</p>`}
+    <p><a href=${to("buckets")}>${t("contents.buckets", { n: bucketCount ?? 0 })}</a></p></section>`;
 
 function Nodes({ nodes }) {
   return html`

@@ -4,7 +4,7 @@ import { change, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
-import { Notice, QueryResult } from "../../parts/status.js";
+import { ErrorNotice, Notice, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
@@ -22,10 +22,10 @@ export function incomingBytes(statistics, storedBytes) {
 
 export function Staged({ nodes, layout, pending, reload }) {
   const changes = JSON.stringify([layout.stagedRoleChanges, layout.stagedParameters]);
-  const result = useQuery(async () => {
-    const [preview, statistics] = await Promise.all([change("PreviewClusterLayoutChanges", undefined, { details: true }), fetchStatistics()]);
-    return { preview, stored: statistics && (statistics.totalObjectBytes ?? 0) };
-  }, [changes]);
+  const result = useQuery(() => change("PreviewClusterLayoutChanges", undefined, { details: true }), [changes]);
+  // The changes can be applied without the estimate, which may fail or take long during an outage.
+  const statistics = useQuery(fetchStatistics, [changes]);
+  const stored = statistics.data?.totalObjectBytes ?? null;
   const names = Object.fromEntries(nodes.map((node) => [node.id, nodeName(node)]));
   const offline = nodes.filter((node) => node.role?.capacity && !node.isUp).map(nodeName).join(", ");
   const discard = () => reloadAfter(change("RevertClusterLayout"), reload, t("staged.discarded"));
@@ -35,7 +35,8 @@ export function Staged({ nodes, layout, pending, reload }) {
       <ul class="names">${layout.stagedRoleChanges.map((role) => html`<li key=${role.id}>
         <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${describeChange(role, layout)}</span></li>`)}</ul>
       ${offline && html`<${Notice} kind="warn">${t("staged.offline", { names: offline })}<//>`}
-      <${QueryResult} result=${result}>${({ preview, stored }) => preview.error
+      ${!result.error && html`<${ErrorNotice} error=${statistics.error} reload=${statistics.reload} />`}
+      <${QueryResult} result=${result}>${(preview) => preview.error
         ? html`<${Notice} kind="warn">${serverText(preview.error)}<//><div class="actions">${drop}</div>`
         : html`<${ChangePreview} ...${{ preview, stored, names, layout, pending, reload, drop }} />`}<//>
     </section>`;

@@ -21,10 +21,10 @@ export function parseLimit(text) {
 }
 
 export function Bandwidth() {
-  const result = useQuery(async () => ({
-    others: (await read("GetClusterHealth")).knownNodes - 1,
-    limit: (await onNode("self", "GetWorkerVariable", { variable: VARIABLE }))[VARIABLE],
-  }), []);
+  const result = useQuery(async () => {
+    const [health, variables] = await Promise.all([read("GetClusterHealth"), onNode("self", "GetWorkerVariable", { variable: VARIABLE })]);
+    return { others: health.knownNodes - 1, limit: variables[VARIABLE] };
+  }, []);
   const [open, setOpen] = useState(false);
   if (!result.error && !result.data?.others) return null; // a single node sends nothing to peers
   const { megabits, from, to } = parseLimit(result.data?.limit ?? "");

@@ -19,8 +19,7 @@ const KINDS = { online: "good", offline: "warn", expired: "warn" };
 const addressOf = (name) => `friend:${name}`;
 
 async function fetchFriends() {
-  const friends = await read("ListFriends");
-  const destinations = friends.length ? (await fetchStatus()).destinations : [];
+  const [friends, { destinations }] = await Promise.all([read("ListFriends"), fetchStatus()]);
   return friends.map((each) => ({ ...each, isScheduled: destinations.some(({ destination }) => destination === addressOf(each.name)) }));
 }
 

@@ -6,6 +6,8 @@ import { to } from "../../../router.js";
 import { bytes, dateTime, duration, percent, relative, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 
+const NAMES_MAX = 20;
+
 export const fetchStatus = () => read("GetBackupStatus");
 
 /** Return the state of this node's recovery kit: "current", "old" or "missing". */
@@ -39,7 +41,10 @@ export function titleOf({ destination, kind }, place) {
   return place.sharesTitle ? `${title} (${name})` : title;
 }
 
-export const namesOf = (buckets) => buckets.map(({ name }) => sanitizeName(name)).join(", ");
+export function namesOf(items) {
+  const names = items.slice(0, NAMES_MAX).map(({ name }) => sanitizeName(name)).join(", ");
+  return items.length > NAMES_MAX ? `${names} ${t("loss.more", { n: items.length - NAMES_MAX })}` : names;
+}
 
 export const contentsOf = ({ objects, bytes: size }) => `${t("contents.objects", { n: objects })} · ${bytes(size)}`;
 
