@@ -22,7 +22,7 @@ PERSONAL = """
     GET:/api/endpoints GET:/api/endpoints/sites GET:/api/endpoints/applications
     POST:/api/objects/{bucket}/folders/find
     GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
-    GET:/api/links DELETE:/api/links/{link}
+    GET:/api/search GET:/api/links DELETE:/api/links/{link}
 """
 READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/links"""
@@ -121,6 +121,17 @@ def test_a_file_route_works_only_in_the_members_folders(home, name):
     reads = ON_FILES[name] in READS.split()
     assert on_file(home.ann, name, home.family, "common/") == (200 if reads else 403)
     assert on_file(home.ann, name, home.family, "ann/") in ((200,) if reads else (200, 400, 404))
+
+
+def test_a_search_of_all_buckets_covers_only_the_members_folders(home):
+    found = home.ann.ask("GET", "/api/search", search="FILE")
+    assert found["next"] is None and list(found["buckets"]) == [home.family]
+    keys = {each["key"] for each in found["buckets"][home.family]["entries"]}
+    assert "common/file" in keys and {key.split("/")[0] for key in keys} <= {"ann", "common"}
+    later = {"search": "file", "from": max(home.family, home.hidden)}
+    assert min(home.admin.ask("GET", "/api/search", **later)["buckets"]) == later["from"]
+    for query in ({"search": " "}, {"search": "file", "from": "x"}):
+        assert home.ann.call("GET", "/api/search", **query).status == 400
 
 
 def test_the_top_of_a_bucket_shows_only_the_members_folders(home):

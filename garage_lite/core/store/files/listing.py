@@ -18,6 +18,7 @@ from garage_lite.core.store.files.search import (
     View,
     read_first,
     read_stretch,
+    search_small,
     shown_page,
 )
 from garage_lite.core.store.listing.pages import ListMarker, ListPage
@@ -135,6 +136,16 @@ class Listings(Scope):
             if page.next is None:
                 return
             mark = page.next
+
+    async def search_small(self, words: str, keys_max: int) -> list[Ranked] | None:
+        """Return the matches in the whole bucket with one read, or None if it has too many files.
+
+        Raises AccessDenied.
+        """
+        if self.rights.hides_unreadable:
+            raise not_yours()
+        view, scope = View(b"", Order("name", False), Search(words)), self.rights.listable(b"")
+        return await search_small(self.store.listing, self.bucket.id, scope, view, keys_max)
 
     async def search(self, view: View, start: ListMarker = START) -> Stretch:
         """Return the first entries of the next stretch of a sorted or searched folder.

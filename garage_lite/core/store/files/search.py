@@ -110,6 +110,14 @@ async def read_stretch(
         start = page.next
 
 
+async def search_small(
+    listing: Listing, bucket: BucketId, scope: Listable, view: View, keys_max: int
+) -> list[Ranked] | None:
+    """Return all matches in order, or None if one page of `keys_max` files can't tell."""
+    page = await shown_page(listing, bucket, scope, ListMarker(b"", False), keys_max)
+    return None if page.next else sorted(_ranked(view, page))
+
+
 async def read_first(
     listing: Listing,
     bucket: BucketId,

@@ -7,6 +7,7 @@ and format, and leave the work and all access decisions to core/store/files/.
     thumbnails       storing and sending thumbnails
     recycle_bin      the deleted files and folders
     sorted_listing   sorting and searching a whole folder
+    search_all       searching many buckets at once
     jobs             moving, copying, deleting and restoring folders and selections
     move             the earlier routes for moving and copying, which start such a job
     download         downloads and previews

@@ -74,6 +74,7 @@ DEFERRED_TEXTS: Final = (
     "job.",
     "key_import.",
     "links.",
+    "list.",
     "lock.",
     "logged.",
     "machine.",

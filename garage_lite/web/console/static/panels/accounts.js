@@ -1,6 +1,7 @@
 // The people panel: the list of accounts, or the page of the selected one.
 import { read, useQuery } from "../api.js";
 import { Icon } from "../parts/icon.js";
+import { PagedList } from "../parts/list.js";
 import { QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
@@ -22,12 +23,14 @@ function Accounts() {
     <header class="spread"><${Title}>${t("shell.accounts")}<//>${result.data?.length > 0 && create}</header>
     <${QueryResult} result=${result}>${(accounts) =>
       accounts.length
-        ? html`<${Table} accounts=${accounts} />`
+        ? html`<${PagedList} items=${accounts} textOf=${textOf}>${(shown) => html`<${Table} accounts=${shown} />`}<//>`
         : html`<div class="card empty"><h2>${t("people.none")}</h2><p>${t("people.what")}</p>${create}</div>`}<//>
     <p class="hint">${t("people.node_admin")} <a href="/manual/accounts" target="_blank">${t("shell.manual")}</a></p>
     ${creating && html`<${NewPerson} close=${() => setCreating(false)} done=${setMade} />`}
     ${made && html`<${Invitation} account=${made} close=${() => go("accounts", made.name)} />`}`;
 }
+
+const textOf = ({ name, grants }) => [name, ...grants.map(placeOf)].join(" ");
 
 function accessOf({ administrator, grants, hasPolicy }) {
   if (administrator) return t("people.everything");

@@ -1,8 +1,9 @@
 // The buckets panel: the list of buckets, or the page of the selected one.
-import { change, read, request, useQuery } from "../api.js";
+import { change, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey, newKeyFor } from "../parts/key.js";
+import { PagedList, readAll, sortedBy } from "../parts/list.js";
 import { ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
@@ -20,6 +21,8 @@ import { TransferPage } from "./transfer/page.js";
 
 const SECONDS = 15;
 
+const fetchBuckets = async (signal) => sortedBy(await readAll("ListBucketsInfo", signal), nameOf);
+
 export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && user.administrator) return html`<${TransferPage} />`;
   return parts[0]
@@ -28,7 +31,7 @@ export function Panel({ parts, query }) {
 }
 
 function Buckets({ query }) {
-  const result = useQuery(() => read("ListBucketsInfo"), [], SECONDS);
+  const result = useQuery(fetchBuckets, [], SECONDS);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const { data: { account: own, createsBuckets } = user } = useQuery(
@@ -43,7 +46,7 @@ function Buckets({ query }) {
       ${user.administrator && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) =>
       buckets.length
-        ? html`<${SearchAll} buckets=${buckets} query=${query}><${Table} buckets=${buckets} /><//>`
+        ? html`<${SearchAll} buckets=${buckets} query=${query}>${(named) => html`<${Table} buckets=${named} />`}<//>`
         : html`<div class="card empty"><h2>${t("buckets.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
     ${!user.administrator && own.quota !== null && html`<p class="soft">${quotaText(own)}</p>`}
     ${creating && html`<${Create} close=${() => setCreating(false)} done=${setMade} />`}
@@ -51,12 +54,11 @@ function Buckets({ query }) {
 }
 
 function Table({ buckets }) {
-  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-  return html`
+  return html`<${PagedList} items=${buckets}>${(shown) => html`
     <div class="table" tabindex="0" role="region" aria-label=${t("shell.buckets")}><table>
       <thead><tr><th>${t("buckets.name")}</th><th class="number">${t("buckets.size")}</th>
         <th class="number wide-only">${t("buckets.objects")}</th><th class="wide-only">${t("buckets.limit")}</th></tr></thead>
-      <tbody>${sorted.map(
+      <tbody>${shown.map(
         (bucket) => html`
         <tr key=${bucket.id}>
           <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: bucket.member?.folders.length === 1 && bucket.member.folders[0].folder })}>${nameOf(bucket)}</a>
@@ -66,7 +68,7 @@ function Table({ buckets }) {
           <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td>
         </tr>`,
       )}</tbody>
-    </table></div>`;
+    </table></div>`}<//>`;
 }
 
 function Limit({ bucket }) {

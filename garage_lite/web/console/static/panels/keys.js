@@ -3,8 +3,9 @@ import { change, read, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
+import { Choice, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
-import { Notice, QueryResult, Tag } from "../parts/status.js";
+import { ErrorNotice, Notice, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { withToast } from "../parts/toasts.js";
 import { go, to } from "../router.js";
@@ -12,7 +13,7 @@ import { sanitizeName, t } from "../texts.js";
 import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { limitPolicy } from "./accounts/identity-policy.js";
-import { keyBucketName, nameOf } from "./bucket/name.js";
+import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
 import { ShareLinks } from "./bucket/share-links.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
@@ -21,7 +22,7 @@ import { Tokens } from "./keys/tokens.js";
 export const Panel = ({ parts }) => (parts[0] ? html`<${Key} key=${parts[0]} id=${parts[0]} />` : html`<${Keys} />`);
 
 function Keys() {
-  const result = useQuery(() => read("ListKeysInfo"), []);
+  const result = useQuery(async (signal) => sortedBy(await readAll("ListKeysInfo", signal), ({ name }) => name), []);
   const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
   const [importing, setImporting] = useState(false);
@@ -55,7 +56,8 @@ function Keys() {
       ${user.administrator && html`<button class="button" onClick=${() => setImporting(true)}>${t("key_import.title")}</button>`}${result.data?.length > 0 && create}</div></div>
       ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
       <p class="soft">${t("keys.what")}</p>
-      <${QueryResult} result=${result}>${(keys) => keys.length ? html`<${Table} keys=${keys} />`
+      <${QueryResult} result=${result}>${(keys) => keys.length
+        ? html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`
         : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
     <${ShareLinks} />
     ${user.administrator && html`<${Tokens} />`}
@@ -72,17 +74,14 @@ function Keys() {
 
 /** The fields that give a new key access to one bucket. */
 function BucketChoice() {
-  const { data: buckets = [] } = useQuery(() => read("ListBuckets"), []);
+  const buckets = useQuery(async (signal) => bucketOptions(await readAll("ListBuckets", signal)), []);
   const [chosen, setChosen] = useState("");
   const [access, setAccess] = useState("write");
   const info = useQuery(async () => (chosen ? read("GetBucketInfo", { id: chosen }) : null), [chosen]);
-  const named = buckets.map((bucket) => [bucket.localAliases[0]?.alias, bucket])
-    .map(([alias, bucket]) => ({ id: bucket.id, name: (!bucket.globalAliases.length && alias) || nameOf(bucket) }))
-    .sort((a, b) => a.name.localeCompare(b.name));
+  const none = { value: "", text: t(user.administrator ? "keys.grant_none" : "people.all_mine") };
   return html`
-    <${Field} label=${t("keys.grant_bucket")} name="bucketId">${(attributes) => html`
-      <select ...${attributes} onChange=${(event) => setChosen(event.target.value)}><option value="">${t(user.administrator ? "keys.grant_none" : "people.all_mine")}</option>
-        ${named.map(({ id, name }) => html`<option key=${id} value=${id}>${name}</option>`)}</select>`}<//>
+    <${Choice} label=${t("keys.grant_bucket")} name="bucketId" before=${[none]} options=${buckets.data ?? []} value=${chosen} setValue=${setChosen} />
+    <${ErrorNotice} error=${buckets.error} />
     ${chosen && html`<${Field} label=${t("keys.grant_access")} name="access">${(attributes) => html`<select ...${attributes}
       value=${access} onChange=${(event) => setAccess(event.target.value)}>
       <option value="write">${t("keys.grant_write")}</option><option value="read">${t("keys.grant_read")}</option></select>`}<//>`}
@@ -91,14 +90,20 @@ function BucketChoice() {
 
 function bucketNames(key) {
   const byPolicy = [...(key.presets ?? []), ...(key.policyBuckets ?? []), ...(key.identityBuckets ?? [])];
-  const names = [...new Set([...key.buckets.map(keyBucketName), ...byPolicy.map((each) => each.bucketName)])];
+  return [...new Set([...key.buckets.map(keyBucketName), ...byPolicy.map((each) => each.bucketName)])];
+}
+
+function firstBuckets(key) {
+  const names = bucketNames(key);
   return names.slice(0, 3).join(", ") + (names.length > 3 ? " …" : "");
 }
+
+const textOf = (key) => [key.name, key.accessKeyId, key.account ?? "", ...bucketNames(key)].join(" ");
 
 const Table = ({ keys }) => html`
   <div class="table" tabindex="0" role="region" aria-label=${t("keys.title")}><table>
     <thead><tr><th>${t("keys.name")}</th><th>${t("keys.buckets")}</th><th class="wide-only">${t("key.valid")}</th></tr></thead>
     <tbody>${keys.map((key) => html`<tr key=${key.accessKeyId}>
       <th scope="row"><a class="row-link" href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a>${user.administrator && key.account && html` <${Tag}>${key.account}<//>`}<div class="soft small-text mono wide-only">${key.accessKeyId}</div></th>
-      <td>${bucketNames(key) || html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
+      <td>${firstBuckets(key) || html`<span class="soft">${t("keys.no_bucket")}</span>`}</td>
       <td class="wide-only">${expiry(key)}</td></tr>`)}</tbody></table></div>`;

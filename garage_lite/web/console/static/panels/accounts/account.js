@@ -3,6 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
+import { PagedList } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
@@ -50,10 +51,11 @@ export function Account({ name }) {
         }
         ${
           account.keys.length > 0 &&
-          html`<section class="card stack"><h2>${t("keys.title")}</h2><ul class="names">${account.keys.map(
+          html`<section class="card stack"><h2>${t("keys.title")}</h2>
+            <${PagedList} items=${account.keys} textOf=${(key) => `${key.name} ${key.accessKeyId}`}>${(shown) => html`<ul class="names">${shown.map(
             (key) => html`
           <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`,
-          )}</ul></section>`
+          )}</ul>`}<//></section>`
         }
         ${(!account.administrator || account.policy) && html`<${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} />`}
         <${Actions} key="actions" account=${account} reload=${result.reload} /></div>`}<//>`;

@@ -1,7 +1,8 @@
 // Shows who can use a folder, and gives, changes and ends their access.
 import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Dialog, Field } from "../../parts/dialog.js";
+import { Dialog } from "../../parts/dialog.js";
+import { Choice, PagedList } from "../../parts/list.js";
 import { ErrorNotice, QueryResult } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
@@ -60,11 +61,9 @@ function People({ members, bucket, folder, reload, close }) {
     <form class="stack" key=${changing?.name ?? offered.length} onSubmit=${submit}>
       ${
         offered.length > 0 &&
-        html`<${Field} label=${t("people.person")} name="person">${(attributes) => html`
-          <select ...${attributes} required>
-            ${offered.length > 1 && html`<option value="">${t("people.choose")}</option>`}
-            ${offered.map(({ name }) => html`<option key=${name} value=${name}>${sanitizeName(name)}</option>`)}
-          </select>`}<//>
+        html`<${Choice} label=${t("people.person")} name="person" required
+          before=${offered.length > 1 ? [{ value: "", text: t("people.choose") }] : []}
+          options=${offered.map(({ name }) => ({ value: name, text: sanitizeName(name) }))} />
         <${LevelFields} bucket=${bucket} isWholeBucket=${!folder} grant=${changing?.grants.find(isHere)} />`
       }
       ${!members.length && html`<p><a href=${to("accounts")}>${t("people.create")}</a></p>`}
@@ -80,6 +79,7 @@ function People({ members, bucket, folder, reload, close }) {
 
 /** The members who reach the folder or a part of it. */
 function List({ members, bucket, folder, buttons }) {
+  const reached = new Map(bucket.accounts?.map(({ name, folders }) => [name, folders]));
   const rows = members.flatMap((member) => {
     const { name, grants, hasPolicy, state } = member;
     const near = grants.filter(
@@ -91,16 +91,19 @@ function List({ members, bucket, folder, buttons }) {
         ? level
         : t("people.in_place", { place: placeOf(grant), level });
     });
-    const reached = bucket.accounts?.find((each) => each.name === name)?.folders ?? [];
-    if (hasPolicy && reached.some((each) => overlaps(each, folder)))
+    if (hasPolicy && reached.get(name)?.some((each) => overlaps(each, folder)))
       lines.push(t("people.by_policy"));
     if (!lines.length) return [];
     if (state === "disabled") lines.push(t("people.state_disabled"));
-    return html`<li key=${name}><div><strong>${sanitizeName(name)}</strong>
-      ${lines.map((line) => html`<p key=${line} class="soft small-text">${line}</p>`)}</div>
-      ${near.some((each) => each.folder === folder) && buttons(member)}</li>`;
+    return { member, lines, isHere: near.some((each) => each.folder === folder) };
   });
-  return html`${rows.length ? html`<ul class="names folder-people">${rows}</ul>` : html`<p>${t("people.nobody")}</p>`}
+  const row = ({ member, lines, isHere }) => html`<li key=${member.name}>
+    <div><strong>${sanitizeName(member.name)}</strong>
+      ${lines.map((line) => html`<p key=${line} class="soft small-text">${line}</p>`)}</div>
+    ${isHere && buttons(member)}</li>`;
+  const list = html`<${PagedList} items=${rows} textOf=${({ member }) => member.name}>${(shown) =>
+    html`<ul class="names folder-people">${shown.map(row)}</ul>`}<//>`;
+  return html`${rows.length ? list : html`<p>${t("people.nobody")}</p>`}
     <p class="hint">${t("people.others_too")}${" "}
       <a href=${to("buckets", bucket.id, "access")}>${t("people.keys_and_links")}</a></p>`;
 }

@@ -3,6 +3,7 @@ import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
+import { PagedList, readAll } from "../../parts/list.js";
 import { QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
@@ -20,12 +21,12 @@ export function Grants({ account: { name, grants }, reload }) {
   return html`<section class="card stack"><div><h2>${t("people.grants")}</h2><p class="hint">${t("people.grants_hint")}</p></div>
     ${
       grants.length
-        ? html`<ul class="names">${grants.map(
+        ? html`<${PagedList} items=${grants} textOf=${placeOf}>${(shown) => html`<ul class="names">${shown.map(
             (grant) => html`<li key=${grant.bucketId + grant.folder}>
       <span><a href=${to("buckets", grant.bucketId, "files", { at: grant.folder })}>${placeOf(grant)}</a><br />
         <span class="soft small-text">${describeGrant(grant, grants)}</span></span>
       <${AsyncButton} class="button small" run=${() => remove(grant)}>${t("people.deny")}<//></li>`,
-          )}</ul>`
+          )}</ul>`}<//>`
         : html`<p class="soft">${t("people.nothing")}</p>`
     }
     <div class="actions"><button class="button primary" onClick=${() => setAdding(true)}>${t("people.allow")}</button></div>
@@ -33,11 +34,11 @@ export function Grants({ account: { name, grants }, reload }) {
 }
 
 function NewGrant({ name, close, reload }) {
-  const result = useQuery(() => read("ListBuckets"), []);
+  const result = useQuery((signal) => readAll("ListBuckets", signal), []);
   const [chosen, setPlace] = useState(null);
   const [typed, setTyped] = useState("");
   // The first bucket by name could be another person's private space.
-  const [first] = [...(result.data ?? [])].sort((a, b) => a.created.localeCompare(b.created));
+  const first = result.data?.reduce((a, b) => (a && a.created <= b.created ? a : b), null);
   const place = chosen ?? (first && { bucket: first.id, folder: "" });
   const info = useQuery(async () => place && read("GetBucketInfo", { id: place.bucket }), [place?.bucket]);
   const submit = async (fields) => {
@@ -47,7 +48,7 @@ function NewGrant({ name, close, reload }) {
     await reload();
   };
   const fields = () => html`
-    <${FolderPicker} bucket=${first} place=${place} setPlace=${setPlace} labels=${LABELS} />
+    <${FolderPicker} buckets=${result.data} place=${place} setPlace=${setPlace} labels=${LABELS} />
     <${Field} label=${t("browser.subfolder")} name="folder" autocapitalize="none" autocomplete="off"
       onInput=${(event) => setTyped(event.target.value)} />
     <${LevelFields} bucket=${info.data} isWholeBucket=${!place.folder && !typed.trim()} />`;
@@ -76,21 +77,13 @@ export function Quota({ account, update }) {
 }
 
 /** The accounts and keys that reach a bucket by a grant or an identity policy. */
-export const BucketIdentities = ({ bucket: { accounts = [], identityKeys = [] } }) =>
-  accounts.length + identityKeys.length > 0 &&
-  html`
-  <section class="card stack"><h2>${t("people.in_bucket")}</h2><ul class="names">
-    ${accounts.map(
-      ({
-        name,
-        folders,
-      }) => html`<li key=${name}><a href=${to("accounts", name)}>${sanitizeName(name)}</a>
-      <span class="soft">${folders.map((each) => (each ? sanitizeName(each) : t("links.whole_bucket"))).join(", ")}</span></li>`,
-    )}
-    ${identityKeys.map(
-      ({
-        accessKeyId,
-        name,
-      }) => html`<li key=${accessKeyId}><a href=${to("keys", accessKeyId)}>${sanitizeName(name)}</a>
-      <span class="soft">${t("people.policy")}</span></li>`,
-    )}</ul></section>`;
+export function BucketIdentities({ bucket: { accounts = [], identityKeys = [] } }) {
+  const folderName = (folder) => (folder ? sanitizeName(folder) : t("links.whole_bucket"));
+  const rows = [
+    ...accounts.map(({ name, folders }) => ({ href: to("accounts", name), name, text: folders.map(folderName).join(", ") })),
+    ...identityKeys.map(({ accessKeyId, name }) => ({ href: to("keys", accessKeyId), name, text: t("people.policy") })),
+  ];
+  return rows.length > 0 && html`<section class="card stack"><h2>${t("people.in_bucket")}</h2>
+    <${PagedList} items=${rows} textOf=${({ name }) => name}>${(shown) => html`<ul class="names">${shown.map(({ href, name, text }) => html`
+      <li key=${href}><a href=${href}>${sanitizeName(name)}</a><span class="soft">${text}</span></li>`)}</ul>`}<//></section>`;
+}

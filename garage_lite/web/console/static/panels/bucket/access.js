@@ -1,8 +1,9 @@
 // A bucket's permissions: one row per access key and one checkbox per permission.
-import { change, read, useQuery } from "../../api.js";
+import { change, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, newKeyFor, rightsOf } from "../../parts/key.js";
+import { PagedList, readAll, sortedBy } from "../../parts/list.js";
 import { permanentDeleteFrom } from "../../parts/permanent-delete.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { reloadAfter, withToast } from "../../parts/toasts.js";
@@ -19,8 +20,10 @@ import { ShareLinks } from "./share-links.js";
 
 const RIGHTS = ["read", "write", "permanent", "owner"];
 
+const fetchKeys = async (signal) => sortedBy((await readAll("ListKeys", signal)).filter((key) => !key.account), ({ name }) => name);
+
 export function Tab({ bucket, reload }) {
-  const keys = useQuery(async () => (await read("ListKeys")).filter((key) => !key.account), []);
+  const keys = useQuery(fetchKeys, []);
   const [made, setMade] = useState(null);
   const renew = () => Promise.all([reload(), keys.reload()]);
   const create = () => withToast(async () => {
@@ -43,8 +46,7 @@ export function Tab({ bucket, reload }) {
 }
 
 /** Mark a key that has access although none of its boxes may be ticked. */
-function PolicyTag({ bucket, id }) {
-  const grants = [...(bucket.presetKeys ?? []), ...(bucket.policyKeys ?? [])].filter(({ accessKeyId }) => accessKeyId === id);
+function PolicyTag({ grants = [] }) {
   const isVault = grants.some(({ access }) => access === "vault");
   return grants.length > 0 && html`<div><${Tag} kind="good">${t(isVault ? "presets.tag_vault" : "presets.tag_policy")}<//></div>`;
 }
@@ -62,7 +64,16 @@ function Matrix({ all, bucket, reload }) {
   // Pending changes by key and permission. A checkbox shows these until the server has responded.
   const [wanted, setWanted] = useState({});
   const last = useRef(Promise.resolve());
+  const byPolicy = new Map();
+  for (const grant of [...(bucket.presetKeys ?? []), ...(bucket.policyKeys ?? [])]) {
+    byPolicy.set(grant.accessKeyId, [...(byPolicy.get(grant.accessKeyId) ?? []), grant]);
+  }
+  // Keys with access come first, but a row stays in its place when the user changes it.
+  const pinned = useRef(new Map()).current;
+  const isFirst = (id) => pinned.get(id) ?? (held[id]?.length > 0 || byPolicy.has(id));
+  const keys = [...all.filter(({ id }) => isFirst(id)), ...all.filter(({ id }) => !isFirst(id))];
   const set = (accessKeyId, right, on) => {
+    pinned.set(accessKeyId, isFirst(accessKeyId));
     const box = `${accessKeyId} ${right}`;
     setWanted((now) => ({ ...now, [box]: on }));
     last.current = last.current.then(async () => {
@@ -71,21 +82,21 @@ function Matrix({ all, bucket, reload }) {
     });
   };
   const isOn = (id, right) => wanted[`${id} ${right}`] ?? Boolean(held[id]?.includes(right));
-  return html`
+  return html`<${PagedList} items=${keys} textOf=${({ name, id }) => `${name} ${id}`}>${(shown) => html`
     <div class="table" tabindex="0" role="region" aria-label=${t("bucket.access")}><table class="rights">
       <thead><tr><th>${t("access.key")}</th>${RIGHTS.map((right) => html`
         <th key=${right} class="middle" title=${t(`access.${right}_hint`)}><span>${t(`access.${right}`)}</span></th>`)}</tr></thead>
-      <tbody>${all.map((key) => html`
+      <tbody>${shown.map((key) => html`
         <tr key=${key.id}><th scope="row"><a class="row-link" href=${to("keys", key.id)}>${sanitizeName(key.name)}</a>
           <div class="soft small-text mono wide-only">${key.id}</div>
-          <${PolicyTag} bucket=${bucket} id=${key.id} /></th>
+          <${PolicyTag} grants=${byPolicy.get(key.id)} /></th>
           ${RIGHTS.map((right) => html`<td key=${right} class="middle">
             <input type="checkbox" class="box" checked=${isOn(key.id, right)}
               disabled=${right === "permanent" && !user.extendedGrants && isOn(key.id, right)}
               aria-label=${t("access.box", { right: t(`access.${right}`), name: key.name })}
               onChange=${(event) => set(key.id, right, event.target.checked)} /></td>`)}
         </tr>`)}</tbody>
-    </table></div>
+    </table></div>`}<//>
     <dl class="facts small-text">${RIGHTS.map((right) => html`<dt>${t(`access.${right}`)}</dt><dd class="soft">${t(`access.${right}_hint`)}</dd>`)}</dl>
     ${bucket.versioning !== "Enabled" ? html`<p class="hint">${t("permanent.no_bin")}</p>`
       : !user.extendedGrants && html`<p class="hint">${t("permanent.old_node")}</p>`}`;

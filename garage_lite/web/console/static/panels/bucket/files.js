@@ -1,6 +1,7 @@
 // The file browser of a bucket. Its parts are in browser/.
 import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
+import { More } from "../../parts/list.js";
 import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { isSystemFile, mediaKind } from "../../photos/kinds.js";
@@ -17,7 +18,7 @@ import { isGiven, isLost, ListingError } from "./browser/given.js";
 import { Grid } from "./browser/grid.js";
 import { List } from "./browser/list.js";
 import { SelectionBar, useSelection } from "./browser/selection.js";
-import { Empty, More, Status } from "./browser/status.js";
+import { Empty, Status } from "./browser/status.js";
 import { Toolbar, useViewOptions } from "./browser/toolbar.js";
 
 /** Whether the dialog `name` returns to the photo viewer, if it is opened from `dialog`. */
@@ -91,7 +92,7 @@ export function Tab({ bucket, query, reload }) {
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
       ${isEmpty && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
-      <${More} folder=${folder} />
+      <${More} list=${folder} />
     <//>
     <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
     <${Dialogs} key=${dialog.name} ...${{ ...dialog, bucket, at, folder, open, archive, changed, close }} />

@@ -3,12 +3,14 @@ import { change } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, describePolicyAccess, describePreset } from "../../parts/key.js";
+import { Choice } from "../../parts/list.js";
 import { PermanentDelete } from "../../parts/permanent-delete.js";
 import { Notice, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { namesOf } from "../settings/backup/summary.js";
 import { nameOf } from "./name.js";
 import { ModeChoice } from "./object-lock.js";
 
@@ -21,8 +23,11 @@ export function Presets({ bucket, keys, reload }) {
   const [removing, setRemoving] = useState(null);
   const grants = bucket.presetKeys ?? [];
   // A vault's policy denies what the read and write permissions would add, but an owner can remove it.
-  const isExtended = ({ accessKeyId, access }) => bucket.keys.some(({ accessKeyId: id, permissions }) =>
-    id === accessKeyId && (permissions.owner || (access !== "vault" && (permissions.read || permissions.write))));
+  const permissions = new Map(bucket.keys.map((key) => [key.accessKeyId, key.permissions]));
+  const isExtended = ({ accessKeyId, access }) => {
+    const { read, write, owner } = permissions.get(accessKeyId) ?? {};
+    return owner || (access !== "vault" && (read || write));
+  };
   const done = async (key) => {
     await reload();
     if (key?.secretAccessKey) setMade(key);
@@ -55,17 +60,16 @@ export function Presets({ bucket, keys, reload }) {
 
 /** Warn about the keys that have permissions on a vault and are not vault keys. `chosen` is about to become one. */
 function OtherKeys({ bucket, chosen }) {
-  const limited = [chosen, ...(bucket.presetKeys ?? []).filter(({ access }) => access === "vault").map(({ accessKeyId }) => accessKeyId)];
-  const names = bucket.keys.filter(({ accessKeyId, permissions }) => !limited.includes(accessKeyId) && (permissions.write || permissions.owner))
-    .map(({ name, accessKeyId }) => sanitizeName(name) || accessKeyId);
-  return names.length > 0 && html`<${Notice} kind="warn">${t("presets.other_keys", { n: names.length, names: names.join(", ") })}<//>`;
+  const limited = new Set([chosen, ...(bucket.presetKeys ?? []).filter(({ access }) => access === "vault").map(({ accessKeyId }) => accessKeyId)]);
+  const names = bucket.keys.filter(({ accessKeyId, permissions }) => !limited.has(accessKeyId) && (permissions.write || permissions.owner))
+    .map(({ name, accessKeyId }) => ({ name: name || accessKeyId }));
+  return names.length > 0 && html`<${Notice} kind="warn">${t("presets.other_keys", { n: names.length, names: namesOf(names) })}<//>`;
 }
 
 function KeyChoice({ keys, chosen, setChosen, offerNew = true }) {
-  return html`<${Field} label=${t("access.key")} hint=${chosen && t("presets.key_hint")} name="key">${(attributes) => html`
-    <select ...${attributes} value=${chosen} onChange=${(event) => setChosen(event.target.value)}>
-      ${offerNew && html`<option value="">${t("presets.new_key")}</option>`}
-      ${keys.map((key) => html`<option key=${key.id} value=${key.id}>${sanitizeName(key.name)} (${key.id.slice(0, 8)})</option>`)}</select>`}<//>`;
+  const options = keys.map(({ id, name }) => ({ value: id, text: `${sanitizeName(name)} (${id.slice(0, 8)})` }));
+  return html`<${Choice} label=${t("access.key")} hint=${chosen && t("presets.key_hint")} name="key" value=${chosen} setValue=${setChosen}
+    before=${offerNew ? [{ value: "", text: t("presets.new_key") }] : []} options=${options} />`;
 }
 
 function PrefixDialog({ bucket, keys, close, done }) {

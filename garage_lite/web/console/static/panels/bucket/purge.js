@@ -1,6 +1,7 @@
 // Removes what a stolen key wrote after a given time: a preview, the password, then the progress.
 import { change } from "../../api.js";
 import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Choice } from "../../parts/list.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Report, Tally, useBucketJob, withZone, zoneHint } from "./bucket-job.js";
@@ -54,11 +55,8 @@ function Writers({ job, choose }) {
   });
   const chosen = job.accessKeyId && job.writers.find((one) => one.accessKeyId === job.accessKeyId);
   return html`
-    <${Field} label=${t("purge.key")} name="purge-key">${(attributes) => html`
-      <select ...${attributes} value=${job.accessKeyId ?? ""} onChange=${(event) => choose(event.target.value)}>
-        <option value="">${t("purge.all_keys")}</option>
-        ${job.writers.filter((one) => one.accessKeyId).map((one) => html`<option key=${one.accessKeyId} value=${one.accessKeyId}>${label(one)}</option>`)}
-      </select>`}<//>
+    <${Choice} label=${t("purge.key")} name="purge-key" value=${job.accessKeyId ?? ""} setValue=${choose} before=${[{ value: "", text: t("purge.all_keys") }]}
+      options=${job.writers.filter((one) => one.accessKeyId).map((one) => ({ value: one.accessKeyId, text: label(one) }))} />
     ${chosen && chosen.name !== null && html`<p class="notice warn">${t("purge.still_valid")}</p>`}
     ${chosen && job.writers.some((one) => !one.accessKeyId) && html`<p class="notice">${t("purge.unrecorded")}</p>`}`;
 }

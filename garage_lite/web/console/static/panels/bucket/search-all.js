@@ -1,60 +1,99 @@
-// One search over all of the user's buckets. They are searched one after the other, so that the
-// node works on one request at a time however many there are.
+// One search over all of the user's buckets, for their names and their files. The node searches the
+// small buckets together. The others are searched one after the other, so that it works on one
+// request at a time however many there are.
+import { request, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { ErrorNotice } from "../../parts/status.js";
+import { matching, More, SearchBox, usePages } from "../../parts/list.js";
+import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
-import { baseName, isFolder, parentOf, useFolder } from "./browser/folder.js";
+import { baseName, isFolder, parentOf, TYPING_MS, useFolder } from "./browser/folder.js";
 import { iconOf, labelOf } from "./browser/list.js";
 import { Status } from "./browser/status.js";
 import { nameOf } from "./name.js";
 
 const SHOWN = 20;
 
-/** Shows `children` while nothing is typed. */
+const namesOf = (bucket) => [nameOf(bucket), ...bucket.globalAliases].join(" ");
+
+/** `buckets` are sorted. `children(buckets)` shows those whose names match. */
 export function SearchAll({ buckets, query, children }) {
   const [typed, setTyped] = useState(query.get("search") ?? "");
   useEffect(() => setTyped(query.get("search") ?? ""), [query]);
-  if (buckets.length < 2) return children;
+  if (buckets.length < 2) return children(buckets);
   const search = typed.trim();
+  const named = matching(buckets, namesOf, search);
   const type = ({ target }) => {
     setTyped(target.value);
     // The browser's Back button then returns from a result to the results.
     history.replaceState(history.state, "", to("buckets", { search: target.value }));
   };
   return html`
-    <div class="files-view"><label class="search">
-      <span class="hidden-text">${t("finder.label")}</span><${Icon} name="search" />
-      <input type="search" maxlength="200" placeholder=${t("finder.label")} value=${typed} onInput=${type} /></label>
-    </div>
-    ${search ? html`<${Results} key=${search} buckets=${buckets} search=${search} />` : children}`;
+    <div class="files-view"><${SearchBox} label=${t("finder.label")} value=${typed} onInput=${type} /></div>
+    ${named.length > 0 && children(named)}
+    ${search && html`<${Results} key=${search} buckets=${buckets} search=${search} />`}`;
+}
+
+/**
+ * Return by bucket id the matches, as {entries, total}, or null if the bucket needs a search of its
+ * own. Buckets without a match are left out. `report` gets each partial result.
+ */
+async function searchSmallBuckets(search, signal, report) {
+  await new Promise((resolve) => setTimeout(resolve, TYPING_MS));
+  let [found, from] = [{}];
+  do {
+    const part = await request("/api/search", { query: { search, from }, signal });
+    found = { ...found, ...part.buckets };
+    report(found);
+    from = part.next;
+  } while (from);
+  return found;
 }
 
 function Results({ buckets, search }) {
+  const [found, setFound] = useState({});
+  const { data, error, reload } = useQuery(
+    (signal) => searchSmallBuckets(search, signal, setFound),
+    [],
+  );
   const [outcomes, setOutcomes] = useState({});
-  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-  const running = sorted.findIndex(({ id }) => !(id in outcomes));
-  const begun = running < 0 ? sorted : sorted.slice(0, running + 1);
+  const candidates = buckets.filter(({ id }) => id in found && !outcomes[id]);
+  const isWaiting = ({ id }) => !found[id] && !(id in outcomes);
+  const running = data && candidates.find(isWaiting);
+  const list = usePages(candidates.filter((each) => each === running || !isWaiting(each)));
   const ended = (id) => (isEmpty) => setOutcomes((before) => ({ ...before, [id]: isEmpty }));
   const section = (bucket) =>
-    html`<${Matches} key=${bucket.id} bucket=${bucket} search=${search} ended=${ended(bucket.id)} />`;
-  const isEmpty = sorted.every(({ id }) => outcomes[id]);
-  return html`${begun.map(section)}
-    ${isEmpty && html`<div class="card empty"><${Icon} name="search" /><h2>${t("browser.no_matches")}</h2></div>`}`;
+    found[bucket.id]
+      ? html`<${Matches} key=${bucket.id} bucket=${bucket} search=${search} ...${found[bucket.id]} />`
+      : html`<${LargeBucket} key=${bucket.id} bucket=${bucket} search=${search} ended=${ended(bucket.id)} />`;
+  return html`<${ErrorNotice} error=${error} reload=${reload} />
+    ${!data && !error && html`<${Spinner} />`}
+    ${list.entries.map(section)}<${More} list=${list} />
+    ${
+      data &&
+      !candidates.length &&
+      html`<div class="card empty"><${Icon} name="search" /><h2>${t("browser.no_matches")}</h2></div>`
+    }`;
 }
 
 /** Calls `ended(isEmpty)` when the search of the bucket has finished, stopped or failed. */
-function Matches({ bucket, search, ended }) {
-  const found = useFolder(bucket.id, "", { search });
+function LargeBucket({ bucket, search, ended }) {
+  const found = useFolder(bucket.id, "", { search, delayMs: 0 });
   const hasEnded = found.reading === false;
-  // A member may have a bucket in which nothing may be listed.
+  // A member may have lost the right to list the bucket.
   const isEmpty =
     hasEnded && (found.error ? found.error.status === 403 : !found.total && !found.stopped);
   useEffect(() => {
     if (hasEnded) ended(isEmpty);
   }, [hasEnded, isEmpty]);
   if (isEmpty) return null;
+  return html`<${Matches} bucket=${bucket} search=${search} entries=${found.entries} total=${found.total}>
+    <${ErrorNotice} error=${found.error} reload=${found.reload} />
+    <${Status} folder=${found} search=${search} /><//>`;
+}
+
+function Matches({ bucket, search, entries, total, children }) {
   const place = (key) =>
     isFolder(key) ? { at: key } : { at: parentOf(key), search: baseName(key) };
   const row = ({ key, size }) => html`<li key=${key}>
@@ -62,11 +101,9 @@ function Matches({ bucket, search, ended }) {
       <${Icon} name=${iconOf({ key, size })} /><span>${labelOf(key, "")}</span></a>
     ${!isFolder(key) && html`<span class="soft small-text">${bytes(size)}</span>`}</li>`;
   const all = html`<a href=${to("buckets", bucket.id, "files", { search })}>
-    ${t("finder.all", { n: found.total })}</a>`;
+    ${t("finder.all", { n: total })}</a>`;
   return html`<section class="card stack" aria-label=${nameOf(bucket)}>
-    <h2>${nameOf(bucket)}</h2>
-    <${ErrorNotice} error=${found.error} reload=${found.reload} />
-    <${Status} folder=${found} search=${search} />
-    ${found.total > 0 && html`<ul class="names found">${found.entries.slice(0, SHOWN).map(row)}</ul>`}
-    ${found.total > SHOWN && all}</section>`;
+    <h2>${nameOf(bucket)}</h2>${children}
+    ${total > 0 && html`<ul class="names found">${entries.slice(0, SHOWN).map(row)}</ul>`}
+    ${total > SHOWN && all}</section>`;
 }

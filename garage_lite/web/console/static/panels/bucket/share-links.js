@@ -2,12 +2,14 @@
 import { request, useQuery } from "../../api.js";
 import { copy } from "../../parts/copy.js";
 import { FormDialog } from "../../parts/dialog.js";
+import { PagedList } from "../../parts/list.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
 const targetOf = (link) => (link.file ? sanitizeName(link.file) : t("links.whole_bucket"));
+const textOf = (link) => [targetOf(link), link.bucket, link.account ?? "", link.url.slice(-6)].join(" ");
 
 export function ShareLinks({ bucket, reload }) {
   const result = useQuery(
@@ -24,7 +26,7 @@ export function ShareLinks({ bucket, reload }) {
     <${QueryResult} result=${result}>${(links) =>
       links.length === 0
         ? html`<p class="soft">${t("links.none")}</p>`
-        : html`<ul class="names share-links">${links.map(
+        : html`<${PagedList} items=${links} textOf=${textOf}>${(shown) => html`<ul class="names share-links">${shown.map(
             (link) => html`<li key=${link.id}>
         <span><strong>${targetOf(link)}</strong> ${link.kind !== "file" && html`<${Tag}>${t(`links.kind_${link.kind}`)}<//> `}
           ${link.suspended && html`<${Tag} kind="bad">${t("people.suspended")}<//> `}${link.hasPassword && html`<${Tag}>${t("links.password")}<//> `}${link.hasFile === false && html`<${Tag} kind="warn">${t("links.no_file")}<//>`}<br />
@@ -32,7 +34,7 @@ export function ShareLinks({ bucket, reload }) {
           <span class="soft small-text">${link.account && `${link.account} · `}${!bucket && `${link.bucket} · `}${t("links.expires", { when: dateTime(link.until) })} · …${link.url.slice(-6)}</span></span>
         <span class="row"><button class="button small" onClick=${() => withToast(() => copy(link.url))}>${t("links.copy")}</button>
           <button class="button small" onClick=${() => setRevoking(link)}>${t("links.revoke")}</button></span></li>`,
-          )}</ul>`}<//>
+          )}</ul>`}<//>`}<//>
     ${
       revoking &&
       html`<${FormDialog} title=${t("links.revoke_title")} action=${t("links.revoke")} danger close=${() => setRevoking(null)} submit=${revoke}>

@@ -1,7 +1,7 @@
 // The settings of applications for one access key, ready to paste or to scan.
 import { request, useQuery } from "../../api.js";
 import { copy } from "../../parts/copy.js";
-import { Field } from "../../parts/dialog.js";
+import { Choice, sortedBy } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
 import { QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
@@ -17,13 +17,12 @@ const pathsOf = ({ buckets, presets = [], policyBuckets = [], identityBuckets = 
 
 export function Applications({ accessKey }) {
   const paths = pathsOf(accessKey);
-  const [picked, setPicked] = useState(0);
-  const path = paths[picked] ?? paths[0];
+  const [picked, setPicked] = useState(null);
+  const path = paths.includes(picked) ? picked : paths[0];
   return paths.length > 0 && html`<section class="card stack narrow"><div><h2>${t("applications.title")}</h2>
     <p class="hint">${t("applications.hint")} <a href="/manual/guide/phones" target="_blank">${t("applications.devices")}</a></p></div>
-    ${paths.length > 1 && html`<${Field} label=${t("key.bucket")} name="path">${(attributes) => html`
-      <select ...${attributes} onChange=${(event) => setPicked(event.target.selectedIndex)}>
-        ${paths.map((each) => html`<option key=${each} selected=${each === path}>${sanitizeName(each)}</option>`)}</select>`}<//>`}
+    ${paths.length > 1 && html`<${Choice} label=${t("key.bucket")} name="path" value=${path} setValue=${setPicked}
+      options=${sortedBy(paths, String).map((value) => ({ value, text: sanitizeName(value) }))} />`}
     <${Snippets} key=${path} id=${accessKey.accessKeyId} path=${path} /></section>`;
 }
 

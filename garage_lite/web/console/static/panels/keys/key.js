@@ -3,6 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
+import { PagedList, sortedBy } from "../../parts/list.js";
 import { QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
@@ -32,16 +33,7 @@ export function Key({ id }) {
       <${Applications} accessKey=${key} />
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
         ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
-        ${key.buckets.length || key.presets || key.policyBuckets || key.identityBuckets?.length ? html`<ul class="names">${key.buckets.map((bucket) => html`<li key=${bucket.id}>
-          <a href=${to("buckets", bucket.id, "access")}>${keyBucketName(bucket)}</a>
-          <span class="soft">${rightsOf(bucket.permissions).map((right) => t(`access.${right}`)).join(", ")}</span></li>`)}
-          ${key.presets?.map((preset) => html`<li key=${`${preset.bucketId} ${preset.prefix}`}>
-            <a href=${to("buckets", preset.bucketId, "access")}>${preset.bucketName}</a><span class="soft">${describePreset(preset)}</span></li>`)}
-          ${key.identityBuckets?.map(({ bucketId, bucketName, prefix }) => html`<li key=${`identity ${bucketId} ${prefix}`}>
-            <a href=${to("buckets", bucketId, "files", { at: prefix })}>${placeOf({ bucketName, folder: prefix })}</a></li>`)}
-          ${key.policyBuckets?.map((each) => html`<li key=${`policy ${each.bucketId}`}>
-            <a href=${to("buckets", each.bucketId, "access")}>${each.bucketName}</a><span class="soft">${describePolicyAccess(each)}</span></li>`)}</ul>`
-          : html`<p class="soft">${t("keys.no_bucket")}</p>${!key.account && html`<p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}`}
+        <${Places} accessKey=${key} />
         ${!key.account && html`<label class="check"><input type="checkbox" checked=${key.permissions.createBucket}
           onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
           <span>${t("key.create_buckets")}</span></label>`}</section>
@@ -52,4 +44,19 @@ export function Key({ id }) {
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>`}
       ${dialog === "delete" && html`<${FormDialog} title=${t("key.delete_sure", { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
         <p>${t("key.delete_hint")}</p><//>`}`}<//>`;
+}
+
+/** The buckets and folders that a key reaches, by any kind of grant. */
+function Places({ accessKey: { account, buckets, presets = [], identityBuckets = [], policyBuckets = [] } }) {
+  const place = (id, name, text) => ({ href: to("buckets", id, "access"), name, text });
+  const places = sortedBy([
+    ...buckets.map((each) => place(each.id, keyBucketName(each), rightsOf(each.permissions).map((right) => t(`access.${right}`)).join(", "))),
+    ...presets.map((each) => place(each.bucketId, each.bucketName, describePreset(each))),
+    ...identityBuckets.map(({ bucketId, bucketName, prefix }) => (
+      { href: to("buckets", bucketId, "files", { at: prefix }), name: placeOf({ bucketName, folder: prefix }) })),
+    ...policyBuckets.map((each) => place(each.bucketId, each.bucketName, describePolicyAccess(each))),
+  ], ({ name }) => name);
+  if (!places.length) return html`<p class="soft">${t("keys.no_bucket")}</p>${!account && html`<p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}`;
+  return html`<${PagedList} items=${places} textOf=${({ name }) => name}>${(shown) => html`<ul class="names">${shown.map(({ href, name, text }) => html`
+    <li><a href=${href}>${name}</a>${text && html`<span class="soft">${text}</span>`}</li>`)}</ul>`}<//>`;
 }

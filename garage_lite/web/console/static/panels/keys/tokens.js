@@ -3,6 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
+import { PagedList } from "../../parts/list.js";
 import { QueryResult } from "../../parts/status.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -32,12 +33,13 @@ export function Tokens() {
     <section class="stack"><div class="spread"><h2>${t("tokens.title")}</h2>
       <button class="button" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("tokens.create")}</button></div>
       <p class="soft">${t("tokens.what")}</p>
-      <${QueryResult} result=${result}>${(tokens) => tokens.length > 0 && html`<div class="table" tabindex="0" role="region" aria-label=${t("tokens.title")}><table>
+      <${QueryResult} result=${result}>${(tokens) => tokens.length > 0 && html`<${PagedList} items=${tokens} textOf=${({ name, id }) => `${name} ${id ?? ""}`}>${(shown) => html`
+        <div class="table" tabindex="0" role="region" aria-label=${t("tokens.title")}><table>
         <thead><tr><th>${t("keys.name")}</th><th>${t("tokens.scope")}</th><th class="wide-only">${t("key.valid")}</th><td></td></tr></thead>
-        <tbody>${tokens.map((token) => html`<tr key=${token.id ?? token.name}><th scope="row">${token.name}</th>
+        <tbody>${shown.map((token) => html`<tr key=${token.id ?? token.name}><th scope="row">${token.name}</th>
           <td>${describeScope(token.scope)}</td><td class="wide-only">${expiry(token)}</td>
           <td class="number">${token.id && html`<button class="button quiet danger small" aria-label=${t("tokens.delete", { name: token.name })} onClick=${() => setDeleting(token)}><${Icon} name="trash" /></button>`}</td></tr>`)}</tbody>
-      </table></div>`}<//>
+      </table></div>`}<//>`}<//>
       ${creating && html`<${FormDialog} title=${t("tokens.create")} action=${t("create")} close=${() => setCreating(false)} submit=${create}>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
         <fieldset class="stack tight"><legend>${t("tokens.scope")}</legend>${Object.keys(SCOPES).map((scope, at) => html`

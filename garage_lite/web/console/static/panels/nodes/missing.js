@@ -3,6 +3,7 @@ import { onNode, read, useQuery } from "../../api.js";
 import { nodeName } from "../../cluster.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
+import { readAll } from "../../parts/list.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { reloadAfter, toast } from "../../parts/toasts.js";
@@ -55,7 +56,7 @@ async function stillLost(node, groups, isWanted) {
 function Names({ users, buckets }) {
   const names = users.slice(0, NAMES_MAX).map(({ object, upload }) => {
     const { bucketId, key } = object ?? upload;
-    const bucket = buckets.find(({ id }) => id === bucketId);
+    const bucket = buckets.get(bucketId);
     const name = `${bucket?.globalAliases[0] ?? bucket?.localAliases[0]?.alias ?? bucketId.slice(0, 16)}/${key}`;
     return upload ? t("rescue.upload", { name }) : name;
   });
@@ -87,7 +88,10 @@ export function MissingBlocks({ node }) {
   const result = useQuery(async () => {
     const [{ nodes }, blocks] = await Promise.all([read("GetClusterStatus"), failedBlocks(node)]);
     const shown = blocks.slice(0, BLOCKS_MAX);
-    if (known.current.id !== shown.join()) known.current = { id: shown.join(), groups: await groupsOf(node, shown), buckets: await read("ListBuckets") };
+    if (known.current.id !== shown.join()) {
+      const [groups, all] = await Promise.all([groupsOf(node, shown), readAll("ListBuckets")]);
+      known.current = { id: shown.join(), groups, buckets: new Map(all.map((bucket) => [bucket.id, bucket])) };
+    }
     return { ...known.current, nodes, isPartial: blocks.length > BLOCKS_MAX };
   }, [node], POLL_SECONDS);
   const reload = () => {

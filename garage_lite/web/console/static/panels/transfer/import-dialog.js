@@ -1,6 +1,7 @@
 // Starts an import in two steps: the source with its credentials, and then its buckets.
 import { change, errorText } from "../../api.js";
 import { Dialog, Field } from "../../parts/dialog.js";
+import { PagedList } from "../../parts/list.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
@@ -24,7 +25,7 @@ export function ImportDialog({ close, started }) {
     setSource({ access, buckets, isListed: true });
   };
   const start = async (form) => {
-    const chosen = form.getAll("bucket");
+    const chosen = JSON.parse(form.get("buckets"));
     if (source.buckets.length && !chosen.length) throw new Error(t("transfer.choose_one"));
     // Without names, the import also takes the keys that have no bucket.
     const buckets = source.isListed && chosen.length === source.buckets.length ? [] : chosen;
@@ -67,7 +68,9 @@ function Choices({ buckets }) {
       ${!buckets.length && html`<p class="soft">${t("transfer.no_buckets")}</p>`}
       ${buckets.length > 1 && html`<div><button type="button" class="button small" onClick=${() => setChosen(new Set(isAll ? [] : buckets))}>
         ${t(isAll ? "transfer.select_none" : "transfer.select_all")}</button></div>`}
-      ${buckets.map((name) => html`<${Check} key=${name} label=${sanitizeName(name)} name="bucket" value=${name} checked=${chosen.has(name)} onChange=${() => toggle(name)} />`)}</fieldset>
+      <${PagedList} items=${buckets} textOf=${String}>${(shown) => shown.map((name) => html`
+        <${Check} key=${name} label=${sanitizeName(name)} checked=${chosen.has(name)} onChange=${() => toggle(name)} />`)}<//>
+      <input type="hidden" name="buckets" value=${JSON.stringify(buckets.filter((name) => chosen.has(name)))} /></fieldset>
     <fieldset class="stack tight"><legend>${t("transfer.options")}</legend>
       <${Check} label=${t("transfer.versions")} hint=${t("transfer.versions_hint")} name="versions" />
       <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite" />

@@ -1,6 +1,7 @@
 // This node's imports: the progress of the running one, and the reports of the others.
 import { change, read, useQuery } from "../../api.js";
 import { Job, POLL_SECONDS, useJobs } from "../../parts/job.js";
+import { PagedList } from "../../parts/list.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -44,12 +45,13 @@ function Import({ job, isLatest, reload }) {
 function Report({ id, isRunning }) {
   const result = useQuery(() => read("GetImport", { id }), [id, isRunning], isRunning ? POLL_SECONDS : 0);
   return html`<${QueryResult} result=${result}>${({ buckets, keys, notes, failures, counts }) => html`
-    ${buckets.map((bucket) => html`<div key=${bucket.name} class="stack tight">
+    <${PagedList} items=${buckets} textOf=${({ name }) => name}>${(shown) => shown.map((bucket) => html`<div key=${bucket.name} class="stack tight">
       <h4>${sanitizeName(bucket.name)} <${State} state=${bucket.state} complete=${!bucket.counts.failed && !bucket.counts.conflicts} /></h4>
       <div class="soft small-text"><${Totals} counts=${bucket.counts} /></div>
       ${bucket.error && html`<p class="error">${reportText(bucket.error)}</p>`}
-      <${Notes} notes=${bucket.settings} /></div>`)}
-    ${keys.length > 0 && html`<div class="stack tight"><h4>${t("keys.title")}</h4><${Notes} notes=${keys} /></div>`}
+      <${Notes} notes=${bucket.settings} /></div>`)}<//>
+    ${keys.length > 0 && html`<div class="stack tight"><h4>${t("keys.title")}</h4>
+      <${PagedList} items=${keys} textOf=${({ message }) => message}>${(shown) => html`<${Notes} notes=${shown} />`}<//></div>`}
     <${Findings} title=${t("transfer.notes")} findings=${notes} />
     <${Findings} title=${t("transfer.not_copied")} findings=${failures} total=${counts.failed + counts.conflicts} />`}<//>`;
 }

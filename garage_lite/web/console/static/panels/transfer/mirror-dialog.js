@@ -1,10 +1,11 @@
 // Adds a mirror, or changes the one in `mirror`.
-import { change, read, useQuery } from "../../api.js";
+import { change, useQuery } from "../../api.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
+import { Choice, readAll } from "../../parts/list.js";
 import { ErrorNotice } from "../../parts/status.js";
-import { duration, sanitizeName, t } from "../../texts.js";
+import { duration, t } from "../../texts.js";
 import { html } from "../../view.js";
-import { nameOf } from "../bucket/name.js";
+import { bucketOptions } from "../bucket/name.js";
 import { BandwidthFields, bandwidthOf, Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
 
 const HOUR = 3600;
@@ -32,10 +33,8 @@ export function MirrorDialog({ mirror, close, reload }) {
 }
 
 function BucketField() {
-  const { data: buckets = [], error, reload } = useQuery(() => read("ListBucketsInfo"), []);
-  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-  return html`<div class="stack"><${Field} label=${t("transfer.bucket")} name="bucketId">${(attributes) => html`<select ...${attributes} required>
-    ${sorted.map((bucket) => html`<option key=${bucket.id} value=${bucket.id}>${sanitizeName(nameOf(bucket))}</option>`)}</select>`}<//>
+  const { data: options = [], error, reload } = useQuery(async (signal) => bucketOptions(await readAll("ListBuckets", signal)), []);
+  return html`<div class="stack"><${Choice} label=${t("transfer.bucket")} name="bucketId" options=${options} required />
     <${ErrorNotice} error=${error} reload=${reload} /></div>`;
 }
 

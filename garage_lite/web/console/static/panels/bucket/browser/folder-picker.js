@@ -1,25 +1,26 @@
 // Chooses a bucket and a folder in it.
-import { read, useQuery } from "../../../api.js";
-import { Field } from "../../../parts/dialog.js";
+import { useQuery } from "../../../api.js";
 import { Icon } from "../../../parts/icon.js";
+import { Choice, readAll } from "../../../parts/list.js";
 import { ErrorNotice, Spinner } from "../../../parts/status.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { mayWrite } from "../../../user.js";
-import { html } from "../../../view.js";
-import { nameOf } from "../name.js";
+import { html, useMemo } from "../../../view.js";
+import { bucketOptions } from "../name.js";
 import { baseName, isFolder, parentOf, useFolder } from "./folder.js";
 
 const DESTINATION = { bucket: "browser.bucket", folder: "browser.destination" };
 
 /**
- * `place` is {bucket, folder}, with a bucket's id. `bucket` is offered until all buckets are loaded.
- * `labels` name the texts of the bucket's field and of the chosen path.
+ * `place` is {bucket, folder}, with a bucket's id. Unless the caller has all `buckets`, `bucket` is
+ * offered until they are loaded. `labels` name the texts of the bucket's field and of the chosen path.
  */
-export function FolderPicker({ bucket, place, setPlace, labels = DESTINATION }) {
-  const { data: buckets = [bucket], error } = useQuery(() => read("ListBuckets"), []);
+export function FolderPicker({ bucket, buckets: given, place, setPlace, labels = DESTINATION }) {
+  const load = (signal) => given ?? readAll("ListBuckets", signal);
+  const { data: buckets = given ?? [bucket], error } = useQuery(load, []);
   const listed = useFolder(place.bucket, place.folder);
   const folders = (listed.entries ?? []).filter(({ key }) => isFolder(key));
-  const sorted = [...buckets].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  const options = useMemo(() => bucketOptions(buckets), [buckets]);
   const choice = (folder, icon, text) => html`<li key=${folder}>
     <button type="button" class="row-link file" onClick=${() => setPlace({ ...place, folder })}>
       <${Icon} name=${icon} /><span>${text}</span></button></li>`;
@@ -27,10 +28,8 @@ export function FolderPicker({ bucket, place, setPlace, labels = DESTINATION }) 
   const isEmpty = listed.reading === false && !folders.length && !listed.error;
   const chosen = buckets.find(({ id }) => id === place.bucket) ?? {};
   return html`
-    <${Field} label=${t(labels.bucket)} name="bucket">${(attributes) => html`
-      <select ...${attributes} value=${place.bucket}
-        onChange=${(event) => setPlace({ bucket: event.target.value, folder: "" })}>
-        ${sorted.map((each) => html`<option key=${each.id} value=${each.id}>${nameOf(each)}</option>`)}</select>`}<//>
+    <${Choice} label=${t(labels.bucket)} name="bucket" options=${options} value=${place.bucket}
+      setValue=${(id) => setPlace({ bucket: id, folder: "" })} />
     <${ErrorNotice} error=${error ?? listed.error} />
     <div class="field" role="group" aria-labelledby="destination">
       <p class="label" id="destination">${t(labels.folder, { path: `/${sanitizeName(place.folder)}` })}</p>

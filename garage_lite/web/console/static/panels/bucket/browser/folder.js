@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from "../../../view.js";
 const PAGE = 200;
 /** A search stops after this many files, until the user asks to go on. */
 const SEARCH_KEYS = 200_000;
-const TYPING_MS = 250;
+export const TYPING_MS = 250;
 
 export const isFolder = (key) => key.endsWith("/");
 
@@ -48,14 +48,18 @@ async function readOnce({ path, query, join }, earlier, keysMax, signal, report)
 }
 
 /** List a folder, or search it and its subfolders. Returns what `useRanked` does. */
-export function useFolder(bucket, folder, { search = "", sort = "name", descending = false } = {}) {
+export function useFolder(
+  bucket,
+  folder,
+  { search = "", sort = "name", descending = false, delayMs = TYPING_MS } = {},
+) {
   const query = {
     folder,
     sort,
     search: search || undefined,
     descending: descending ? 1 : undefined,
   };
-  const limits = search ? { keysMax: SEARCH_KEYS, delayMs: TYPING_MS } : {};
+  const limits = search ? { keysMax: SEARCH_KEYS, delayMs } : {};
   return useRanked({ path: `/api/objects/${bucket}/sorted`, query, ...limits });
 }
 

@@ -22,13 +22,6 @@ export function Status({ folder, search, packing }) {
   );
 }
 
-export const More = ({ folder }) =>
-  folder.entries &&
-  folder.total > folder.entries.length &&
-  html`<div class="row middle"><span class="soft">
-    ${t("browser.shown", { n: folder.entries.length, total: folder.total })}</span>
-    <button class="button" disabled=${!folder.hasMore} onClick=${folder.more}>${t("files.more")}</button></div>`;
-
 export function Empty({ bucket, at, search }) {
   const uploads = useUploads().filter(
     (item) => item.bucket === bucket.id && item.key.startsWith(at),

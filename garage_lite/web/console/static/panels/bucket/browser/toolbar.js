@@ -1,5 +1,6 @@
 // The controls above the files: the path, the buttons, the search, the sort order and the view.
 import { Icon } from "../../../parts/icon.js";
+import { SearchBox } from "../../../parts/list.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { mayWrite, user } from "../../../user.js";
@@ -71,9 +72,7 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
 
 function ViewOptions({ typed, setTyped, order, setOrder, view, setView }) {
   return html`<div class="files-view">
-    <label class="search"><span class="hidden-text">${t("browser.search")}</span><${Icon} name="search" />
-      <input type="search" maxlength="200" placeholder=${t("browser.search")} value=${typed}
-        onInput=${(event) => setTyped(event.target.value)} /></label>
+    <${SearchBox} label=${t("browser.search")} value=${typed} onInput=${(event) => setTyped(event.target.value)} />
     <select aria-label=${t("browser.sort")} value=${orderName(order)}
       onChange=${(event) => setOrder(ORDERS[event.target.selectedIndex])}>
       ${ORDERS.map(orderName).map(

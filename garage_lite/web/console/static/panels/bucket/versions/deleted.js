@@ -1,6 +1,7 @@
 // The bin of a versioned bucket: its deleted files and folders, which a job on the node restores.
 import { useJobEnd } from "../../../folder-jobs.js";
 import { Icon } from "../../../parts/icon.js";
+import { More, SearchBox } from "../../../parts/list.js";
 import { Notice, Spinner, Tag } from "../../../parts/status.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, t } from "../../../texts.js";
@@ -10,7 +11,6 @@ import { isFolder } from "../browser/folder.js";
 import { ListingError } from "../browser/given.js";
 import { iconOf, labelOf } from "../browser/list.js";
 import { AllBox, EntryBox, SelectionBar, useSelection } from "../browser/selection.js";
-import { More } from "../browser/status.js";
 import { Path } from "../browser/toolbar.js";
 import { HistoryDialog } from "./history.js";
 import { RestoreDialog } from "./restoring.js";
@@ -70,7 +70,7 @@ export function Tab({ bucket, query, reload }) {
       html`<div class="card empty">
       <h2>${t(folder || search ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`
     }
-    <${More} folder=${list} />
+    <${More} list=${list} />
     ${dialog}
     ${
       history !== null &&
@@ -111,9 +111,8 @@ function Head({ bucket, scope: { folder, search, deletion } }) {
         <${Icon} name="back" />${t("versions.back")}</a></div>
     <form class="files-head" onSubmit=${submit}>
       ${folder && html`<${Path} bucket=${bucket} at=${folder} tab="deleted" />`}
-      <label class="search"><span class="hidden-text">${t("versions.words")}</span><${Icon} name="search" />
-        <input key=${`${folder} ${search}`} type="search" name="search" maxlength="200" autocapitalize="none"
-          placeholder=${t("versions.words")} defaultValue=${search ?? ""} /></label>
+      <${SearchBox} key=${`${folder} ${search}`} label=${t("versions.words")} name="search"
+        defaultValue=${search ?? ""} />
       <button class="button">${t("versions.search")}</button></form>`;
 }
 

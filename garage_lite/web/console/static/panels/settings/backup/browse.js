@@ -5,6 +5,7 @@ import { change, read, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
+import { Choice, PagedList, readAll } from "../../../parts/list.js";
 import { ErrorNotice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
 import { withToast } from "../../../parts/toasts.js";
@@ -12,7 +13,7 @@ import { go, to } from "../../../router.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { bucketName } from "../../../typed.js";
 import { html, useState } from "../../../view.js";
-import { nameOf } from "../../bucket/name.js";
+import { bucketOptions } from "../../bucket/name.js";
 import { Check, VERBATIM } from "../../transfer/server.js";
 import { Listing, fetchListing } from "./listing.js";
 import { RestoreJob, RunningRestores } from "./restore-job.js";
@@ -63,8 +64,8 @@ function Generation({ place, started }) {
           ${" / "}<a href=${link(bucket, `${folders.slice(0, index + 1).join("/")}/`)}>${sanitizeName(name) || "/"}</a>`)}`}</nav>
       ${bucket ? html`<${Folder} key=${bucket.id + prefix} request=${{ destination, to: at, bucket: bucket.id, prefix }} link=${(folder) => link(bucket, folder)}
         choose=${(scope) => choose({ bucket, scope })} />`
-        : html`<${Entries}>${buckets.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)}
-          ...${each.isLeftOut ? { facts: t("plan.not_here") } : { href: link(each), restore: () => choose({ bucket: each, scope: {} }) }} />`)}<//>`}
+        : html`<${PagedList} items=${buckets} textOf=${(each) => each.names.join(" ") || each.id}>${(shown) => html`<${Entries}>${shown.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)}
+          ...${each.isLeftOut ? { facts: t("plan.not_here") } : { href: link(each), restore: () => choose({ bucket: each, scope: {} }) }} />`)}<//>`}<//>`}
       ${chosen && html`<${RestoreDialog} ...${chosen} destination=${destination} at=${at} close=${() => choose(null)} started=${started} />`}</section>`;
   }}<//>`;
 }
@@ -93,10 +94,10 @@ const Entry = ({ icon, name, href, facts, restore }) => html`<li><${Icon} name=$
 
 /** `scope` is {key}, {prefix}, or {} for the whole bucket. */
 function RestoreDialog({ destination, at, bucket, scope, close, started }) {
-  const result = useQuery(() => read("ListBucketsInfo"), []);
+  const result = useQuery(async (signal) => bucketOptions(await readAll("ListBuckets", signal)), []);
   const [picked, setPicked] = useState(null);
-  const buckets = result.data ?? [];
-  const target = picked ?? buckets.find(({ id }) => id === bucket.id)?.id ?? NEW;
+  const options = result.data ?? [];
+  const target = picked ?? options.find(({ value }) => value === bucket.id)?.value ?? NEW;
   const submit = async ({ name, overwrite, password }) => {
     let bucketId = target;
     if (target === NEW) {
@@ -110,9 +111,7 @@ function RestoreDialog({ destination, at, bucket, scope, close, started }) {
   const title = t("retrieve.scope", { name: sanitizeName(scope.key ?? scope.prefix ?? labelOf(bucket)), when: dateTime(at) });
   return html`<${FormDialog} title=${title} action=${t("restore.start")} close=${close} submit=${submit}>
     <${QueryResult} result=${result}>${() => html`<div class="stack">
-      <${Field} label=${t("retrieve.into")} name="target">${(attributes) => html`<select ...${attributes} value=${target} onChange=${(event) => setPicked(event.target.value)}>
-        ${buckets.map((each) => html`<option key=${each.id} value=${each.id}>${sanitizeName(nameOf(each))}</option>`)}
-        <option value=${NEW}>${t("retrieve.new_bucket")}</option></select>`}<//>
+      <${Choice} label=${t("retrieve.into")} name="target" options=${options} after=${[{ value: NEW, text: t("retrieve.new_bucket") }]} value=${target} setValue=${setPicked} />
       ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
         : html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" />`}
       <${Password} /></div>`}<//><//>`;

@@ -3,6 +3,7 @@ import { change, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { fromGigabytes } from "../../../parts/gigabytes.js";
+import { PagedList } from "../../../parts/list.js";
 import { Notice, QueryResult } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, dateTime, number, serverText, t } from "../../../texts.js";
@@ -24,12 +25,12 @@ export function useBuckets(destination, initial = {}) {
   // A new destination may hold a backup that left other buckets out, so all are named for it.
   const named = buckets.filter(({ id }) => !destination || id in picked);
   const idsWith = (state) => named.filter((each) => isIncluded(each) === state).map(({ id }) => id);
+  const box = (each) =>
+    html`<${Check} key=${each.id} label=${`${namesOf([each])} · ${bytes(each.bytes)}`}
+      checked=${isIncluded(each)} onChange=${(event) => setPicked({ ...picked, [each.id]: event.target.checked })} />`;
   const list = html`<${QueryResult} result=${result}>${() => html`<fieldset class="stack">
     <legend class="hidden-text">${t("plan.buckets")}</legend>
-    ${buckets.map(
-      (each) => html`<${Check} key=${each.id} label=${`${namesOf([each])} · ${bytes(each.bytes)}`}
-      checked=${isIncluded(each)} onChange=${(event) => setPicked({ ...picked, [each.id]: event.target.checked })} />`,
-    )}
+    <${PagedList} items=${buckets} textOf=${({ name }) => name}>${(shown) => shown.map(box)}<//>
     <p class="hint">${t("plan.buckets_hint")}</p></fieldset>`}<//>`;
   const title = result.data ? t("plan.total", { size: bytes(size) }) : t("plan.buckets");
   return {

@@ -1,6 +1,7 @@
 // Follows the restores of files from one destination.
 import { change, read, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
+import { readAll } from "../../../parts/list.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useRef } from "../../../view.js";
@@ -10,22 +11,20 @@ import { progressOf } from "./summary.js";
 
 /** The restores that were running when the page was opened, except the one with the id `except`. */
 export function RunningRestores({ destination, except }) {
-  const { data = [] } = useQuery(async () => {
-    const [jobs, buckets] = await Promise.all([
-      read("ListBackupRestores"),
-      read("ListBucketsInfo"),
-    ]);
-    return buckets.flatMap((bucket) =>
-      jobs
-        .filter(
-          (job) =>
-            job.bucketId === bucket.id &&
-            job.destination === destination &&
-            job.state === "running",
-        )
-        .map((job) => ({ ...job, title: sanitizeName(nameOf(bucket)) })),
-    );
-  }, [destination]);
+  const { data = [] } = useQuery(
+    async (signal) => {
+      const [jobs, buckets] = await Promise.all([
+        read("ListBackupRestores"),
+        readAll("ListBuckets", signal),
+      ]);
+      const names = new Map(buckets.map((bucket) => [bucket.id, sanitizeName(nameOf(bucket))]));
+      return jobs
+        .filter((job) => job.destination === destination && job.state === "running")
+        .filter((job) => names.has(job.bucketId))
+        .map((job) => ({ ...job, title: names.get(job.bucketId) }));
+    },
+    [destination],
+  );
   return data
     .filter(({ id }) => id !== except)
     .map((job) => html`<${RestoreJob} key=${job.id} started=${job} />`);
