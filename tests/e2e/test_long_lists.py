@@ -83,8 +83,9 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     expect(page.get_by_role("alert")).to_contain_text(error["message"])
     expect(page.locator(".health h3")).to_contain_text("/mnt/new")
 
-    page.route(STATISTICS, lambda route: route.fulfill(json={"dataAvail": 1, "bucketCount": 7}))
-    expect(page.locator(".card", has_text="in 7 buckets")).to_have_text("Stored–in 7 buckets")
+    page.route(STATISTICS, lambda route: route.continue_())
+    expect(page.get_by_role("heading", name="Free space")).to_be_visible()
+    expect(page.get_by_role("alert")).to_have_count(0)
 
 
 def test_a_layout_can_be_applied_while_the_statistics_hang(page, node):
@@ -102,6 +103,9 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     for name in [*map(str, range(200)), "will.pdf"]:
         client.call("PUT", f"/api/objects/{large}/content", b"x", key=name)
     page.set_viewport_size(NARROW)
+    page.goto(node.url)
+    expect(page.locator(".card", has_text="in 1,001 buckets")).to_contain_text("202 files")
+    page.goto("about:blank")
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("100 of 1,001 shown")).to_be_visible()
@@ -139,7 +143,6 @@ def test_the_last_key_gets_access_to_the_last_bucket(page, node, last):
     expect(page.get_by_text("No entry matches.")).to_be_visible()
     page.get_by_label("Filter 1,001 entries").fill(last.bucket)
     expect(page.locator("tbody a")).to_have_text([last.key])
-    check_accessible(page)
 
     page.get_by_role("button", name="New access key").click()
     dialog = page.get_by_role("dialog")

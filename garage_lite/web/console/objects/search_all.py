@@ -17,7 +17,7 @@ from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import object_handler
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.console.state.rights import principal_of, rights_of
+from garage_lite.web.console.state.rights import principal_of, visible_buckets
 
 CONCURRENT_BUCKETS: Final = 32
 BUCKET_KEYS_MAX: Final = 200
@@ -34,13 +34,13 @@ async def search_all(ctx: RequestContext) -> web.StreamResponse:
     `from` is the `next` of the previous response. `buckets` has the matches by bucket id, or null
     for a bucket that needs a search of its own. Buckets without a match are left out.
     """
-    query, clock, catalog = ctx.request.query, ctx.console.clock, ctx.node.s3.catalog
+    query, clock = ctx.request.query, ctx.console.clock
     words = query.get("search", "")
     if not Search(words):
         raise bad_request("`search` is missing")
     start = bucket_id(query["from"]) if "from" in query else b""
-    await catalog.ensure_fresh()
-    left = (b for b in catalog.buckets() if b.id >= start and rights_of(ctx, b).sees_bucket)
+    await ctx.node.s3.catalog.ensure_fresh()
+    left = (bucket for bucket in await visible_buckets(ctx) if bucket.id >= start)
     until_us = clock.monotonic_us() + READ_US_MAX
     found: dict[str, Any] = {}
     while batch := list(islice(left, CONCURRENT_BUCKETS)):

@@ -98,12 +98,11 @@ function Capacity({ statistics, nodes }) {
     <p class="soft small-text">${t("capacity.used", { share: percent(share) })}</p></section>`;
 }
 
-/** The node may leave the totals out. */
-const Contents = ({ totalObjectBytes: size, totalObjectCount: n, bucketCount }) => html`
+const Contents = ({ totalObjectBytes, totalObjectCount, bucketCount }) => html`
   <section class="card stack tight"><h2>${t("contents.title")}</h2>
-    <p class="big">${size == null ? "–" : bytes(size)}</p>
-    ${n != null && html`<p class="soft">${t("contents.objects", { n })}</p>`}
-    <p><a href=${to("buckets")}>${t("contents.buckets", { n: bucketCount ?? 0 })}</a></p></section>`;
+    <p class="big">${bytes(totalObjectBytes)}</p>
+    <p class="soft">${t("contents.objects", { n: totalObjectCount })}</p>
+    <p><a href=${to("buckets")}>${t("contents.buckets", { n: bucketCount })}</a></p></section>`;
 
 function Nodes({ nodes }) {
   return html`

@@ -19,8 +19,7 @@ export async function readAll(operation, signal) {
   for (;;) {
     const page = await read(operation, { offset, limit: REQUEST_ITEMS }, { signal });
     for (const item of page) items.set(idOf(item), item);
-    // A member's list may ignore the parameters and come whole.
-    if (page.length !== REQUEST_ITEMS || idOf(page.at(-1)) === offset) return [...items.values()];
+    if (page.length < REQUEST_ITEMS) return [...items.values()];
     offset = idOf(page.at(-1));
   }
 }
