@@ -108,6 +108,14 @@ async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, Any]]) -> tuple[An
         await cancel_and_wait(*tasks)
 
 
+async def yielding(items: Iterable[T], per_turn: int = 200) -> AsyncIterator[T]:
+    """Yield the items, and let other tasks run after every `per_turn` of them."""
+    for number, item in enumerate(items, 1):
+        yield item
+        if number % per_turn == 0:
+            await asyncio.sleep(0)
+
+
 async def map_bounded(
     work: Callable[..., Coroutine[Any, Any, T]], arguments: Sequence[tuple[Any, ...]]
 ) -> AsyncIterator[T]:

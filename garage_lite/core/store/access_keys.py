@@ -165,7 +165,9 @@ class AccessKeys:
             return [bucket_update(_mentions_removed(bucket, ids, stamp)) for bucket in held]
 
         held = [bucket for bucket in self._catalog.buckets() if _mentioned(bucket) & ids]
-        for some in in_records(held, lambda each: len(_mentions_removed(each, ids, 0).encode())):
+        for some in in_records(
+            held, lambda each: len(each.encode())
+        ):  # A replica logs merged rows.
             await write_edit(self._tables, partial(edit, some))
 
     def find(self, pattern: str) -> AccessKey:
@@ -207,7 +209,7 @@ def _mentioned(bucket: Bucket) -> set[str]:
 def _mentions_removed(bucket: Bucket, ids: set[str], stamp: int) -> Bucket:
     """Return a row that removes all references to the keys when merged into the bucket row.
 
-    The row contains nothing else, so that a thousand of them fit in one WAL record.
+    The row contains nothing else, so that the message is small.
     """
     aliases = [f"{owner}:{name}" for owner, name in local_aliases_of(bucket) if owner in ids]
     removed: Lww[Any] = Lww(stamp, None)

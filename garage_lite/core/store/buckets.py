@@ -619,7 +619,7 @@ class Buckets:
     async def counters_of(self, buckets: Sequence[BucketId]) -> dict[BucketId, Counters]:
         """Return the usage counters of any number of buckets, in one round trip. Raises
         QuorumNotReached."""
-        from garage_lite.core.cluster.table.counters import read_many_counters
+        from garage_lite.core.cluster.counters import read_many_counters
 
         return await read_many_counters(self._tables, buckets)
 

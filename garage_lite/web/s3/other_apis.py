@@ -6,13 +6,13 @@ because `mc stat` hides that error and prints zeros.
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, GarageLiteError, NoSuchBucket
+from garage_lite.core.tasks import yielding
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.permissions import NOT_SIGNED
 from garage_lite.web.s3.auth.sigv4 import Verifier
@@ -143,14 +143,13 @@ async def _usage(context: S3Context, verifier: Verifier, request: S3Request) -> 
     authenticate(context, verifier, request)
     request.normalize()
     identity, local, listed = request.identity, request.access_key.aliases_by_bucket(), {}
-    for bucket in context.catalog.buckets():
-        await asyncio.sleep(0)
+    async for bucket in yielding(context.catalog.buckets(), 20):
         for name in names_of(bucket, local):
             request.bucket_name, request.identity = name, identity
             with suppress(AccessDenied, NoSuchBucket):
                 authorize(context, request)
                 listed[name] = request.bucket.id
-    counters = await context.buckets.counters_of(list(listed.values()))
+    counters = await context.buckets.counters_of(sorted(set(listed.values())))
     usage = {
         name: {"size": counters[each].total_bytes, "objectsCount": counters[each].objects}
         for name, each in listed.items()

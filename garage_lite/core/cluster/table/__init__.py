@@ -12,7 +12,6 @@ Paxos. The pure rules are in core/table and core/paxos.py.
     scan             iterators for range scans, and the reads of a listing
     prefetch         rows fetched along with an object's versions
     settings_lease   the lease under which the catalog is read locally
-    counters         reads the counters of many buckets in one round trip
     usage            asks a bucket's replicas what counts against its quotas
     node_state       small durable values that are local to this node
     paxos_acceptor   handles prepare, accept and learn

@@ -272,8 +272,10 @@ class ImportJob:
 def _has_key(catalog: CatalogCache, bucket_id: BucketId) -> bool:
     """Return whether a key has a permission on the bucket, or a right by its identity."""
     bucket = catalog.bucket_by_id(bucket_id)
+    if any(rights and catalog.key(key_id) for key_id, rights in bucket.keys.items()):
+        return True
     for key in catalog.access_keys():
         with suppress(AccessDenied):  # Its account is disabled.
-            if bucket.keys.get(key.id) or catalog.identity(key.id).sees(bucket):
+            if (key.account or key.policy.value) and catalog.identity(key.id).sees(bucket):
                 return True
     return False

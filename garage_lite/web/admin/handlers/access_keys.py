@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
@@ -22,6 +21,7 @@ from garage_lite.core.model.accounts import row_name
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.store.catalog.bucket_rows import require_own_rights
 from garage_lite.core.store.catalog.names import weak_key_warning
+from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -30,8 +30,8 @@ from garage_lite.web.admin.protocol.fields import AdminFields, format_date, form
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
 
-ROWS_PER_YIELD: Final = 200
-"""Rows of a plain list that are built before other requests get their turn."""
+_BUCKETS_PER_YIELD: Final = 20
+"""Each may cost the evaluation of a policy."""
 _GRANTS_ACCESS: Final = "AllowBucketKey"
 """The scope that a token also needs to give a key an account or a policy."""
 _RIGHTS: Final = {"read": Permission.READ, "write": Permission.WRITE, "owner": Permission.OWNER}
@@ -49,21 +49,18 @@ class _Changes(NamedTuple):
 
 @reads("ListKeys", "offset", "limit")
 async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
-    now_ms, shown = context.clock.now_ms(), []
-    for number, key in enumerate(_page(context, fields)):
-        if number % ROWS_PER_YIELD == 0:
-            await asyncio.sleep(0)
-        shown.append(
-            {
-                "id": key.id,
-                "name": key.name.value,
-                "created": format_date(key.created_ms),
-                "expiration": format_optional_date(key.expiration_ms.value),
-                "expired": key.expired(now_ms),
-                **({"account": row_name(key.account)} if key.account else {}),
-            }
-        )
-    return shown
+    now_ms = context.clock.now_ms()
+    return [
+        {
+            "id": key.id,
+            "name": key.name.value,
+            "created": format_date(key.created_ms),
+            "expiration": format_optional_date(key.expiration_ms.value),
+            "expired": key.expired(now_ms),
+            **({"account": row_name(key.account)} if key.account else {}),
+        }
+        async for key in yielding(_page(context, fields))
+    ]
 
 
 @reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
@@ -89,10 +86,9 @@ async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[di
     from garage_lite.core.store.catalog.key_index import KeyIndex
 
     index, shown = await KeyIndex.build(context.catalog), []
-    for listed in keys:
-        await asyncio.sleep(0)
+    async for listed in yielding(keys, 1):
         key = context.catalog.key(listed.id) or listed
-        shown.append(key_json(context, key, buckets=index.candidates(key)))
+        shown.append(await key_json(context, key, buckets=index.candidates(key)))
     return shown
 
 
@@ -110,7 +106,7 @@ async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     if (key_id is None) == (search is None):
         raise bad_request("Either id or search must be provided (but not both)")
     key = existing_key(context, key_id) if key_id is not None else _find(context, search or "")
-    return key_json(context, key, show_secret=show_secret)
+    return await key_json(context, key, show_secret=show_secret)
 
 
 @changes("CreateKey", password=False, members=MemberRule(Scope.NEW_KEY))
@@ -125,7 +121,7 @@ async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     key = await context.keys.create(name, expiration_ms=changes.expiration_ms, **identity)
     if changes.create_bucket:
         await context.keys.allow_create_bucket(key.id, True)
-    return key_json(context, existing_key(context, key.id), show_secret=True)
+    return await key_json(context, existing_key(context, key.id), show_secret=True)
 
 
 @changes("ImportKey", password=False)
@@ -136,7 +132,7 @@ async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     _, expiration_ms = fields.expiration()
     identity = await _read_identity(context, fields)
     await context.keys.import_key(key_id, secret, name, expiration_ms, **identity)
-    shown = key_json(context, existing_key(context, key_id))
+    shown = await key_json(context, existing_key(context, key_id))
     if warning := weak_key_warning(key_id, secret):
         shown["warning"] = warning
     return shown
@@ -167,7 +163,7 @@ async def update_key(context: AdminContext, fields: AdminFields) -> Any:
         await context.keys.set_expiration(key.id, changes.expiration_ms)
     if changes.create_bucket is not None:
         await context.keys.allow_create_bucket(key.id, changes.create_bucket)
-    return key_json(context, existing_key(context, key.id))
+    return await key_json(context, existing_key(context, key.id))
 
 
 @changes(
@@ -220,16 +216,20 @@ def policy_json(text: str | None) -> dict[str, Any]:
     return {"policy": text, "unusedActions": unused_actions(text)}
 
 
-def _identity_json(context: AdminContext, key: AccessKey, buckets: list[Bucket]) -> dict[str, Any]:
+async def _identity_json(
+    context: AdminContext, key: AccessKey, buckets: list[Bucket]
+) -> dict[str, Any]:
     shown, account = policy_json(key.policy.value), context.catalog.account(key.account)
     if key.account:
         shown["account"] = row_name(key.account) if account is None else account.name
         if account is None or not account.is_active:
             return shown | {"disabled": True}
     identity = context.catalog.identity(key.id)
+    if key.account:
+        shown["permissions"] = {"createBucket": identity.creates_buckets}
     shown["identityBuckets"] = [
         {**bucket_names(bucket), "prefix": folder}
-        for bucket in buckets
+        async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if identity.sees(bucket)
         for folder in identity.folders(bucket) or [""]
     ]
@@ -244,7 +244,7 @@ def existing_key(context: AdminContext, key_id: str) -> AccessKey:
     return key
 
 
-def key_json(
+async def key_json(
     context: AdminContext,
     key: AccessKey,
     *,
@@ -253,7 +253,6 @@ def key_json(
 ) -> dict[str, Any]:
     """If `buckets` is given, no other bucket concerns the key."""
     buckets = context.catalog.buckets() if buckets is None else buckets
-    has_identity = context.catalog.key(key.id) and (key.account or key.policy.value is not None)
     shown: dict[str, Any] = {
         "accessKeyId": key.id,
         "created": format_date(key.created_ms),
@@ -263,36 +262,34 @@ def key_json(
     }
     if show_secret:
         shown["secretAccessKey"] = key.secret
-    if has_identity:
-        shown |= _identity_json(context, key, buckets)
-    if presets := _presets_json(key, buckets):
+    if context.catalog.key(key.id) and (key.account or key.policy.value is not None):
+        shown |= await _identity_json(context, key, buckets)
+    if presets := await _presets_json(key, buckets):
         shown["presets"] = presets
     others = [
         {**bucket_names(bucket), "access": kinds}
-        for bucket in buckets
+        async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if key.id in (stored_text(bucket) or "") or names_key(bucket, key.id)
         if (kinds := other_access(bucket).get(key.id))
     ]
     if others:
         shown["policyBuckets"] = others
-    creates = key.create_bucket.value
-    if has_identity and key.account and "disabled" not in shown:
-        creates = context.catalog.identity(key.id).creates_buckets
+    permissions = shown.pop("permissions", {"createBucket": key.create_bucket.value})
     own, local = context.catalog.buckets_of(key.id, buckets), key.aliases_by_bucket()
     return shown | {
-        "permissions": {"createBucket": creates},
+        "permissions": permissions,
         "buckets": [_bucket_json(bucket, key, local) for bucket in own],
     }
 
 
-def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[dict[str, Any]]:
+async def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[dict[str, Any]]:
     return [
         {
             **bucket_names(bucket),
             **access_json(grant.access),
             "prefix": format_prefix(grant.prefix) if grant.prefix else None,
         }
-        for bucket in buckets
+        async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if names_key(bucket, key.id)
         for grant in grants_of(bucket)
         if grant.key_id == key.id

@@ -12,6 +12,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.store.catalog.account_rows import created_buckets
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.access_keys import (
     bucket_names,
@@ -34,11 +35,7 @@ _FULL_ACCESS: Final = "CreateAdminToken"
 
 @reads("ListAccounts")
 async def list_accounts(context: AdminContext, fields: AdminFields) -> Any:
-    shown = []
-    for account in context.catalog.accounts():
-        await asyncio.sleep(0)
-        shown.append(_summary(context, account))
-    return shown
+    return [_summary(context, each) async for each in yielding(context.catalog.accounts(), 10)]
 
 
 @reads("GetAccountInfo", "name")

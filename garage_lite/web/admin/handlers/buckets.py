@@ -20,9 +20,9 @@ from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.buckets import LocalAlias
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.core.store.share_links import ShareLink, bucket_links, valid_links
+from garage_lite.core.tasks import yielding
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.access_keys import (
-    ROWS_PER_YIELD,
     existing_key,
     permissions_json,
     read_permissions,
@@ -46,20 +46,17 @@ MATCHES_SHOWN: Final = 10
 
 @reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
-    shown = []
-    for number, bucket in enumerate(_page(context, fields)):
-        if number % ROWS_PER_YIELD == 0:
-            await asyncio.sleep(0)
-        local = local_aliases_of(bucket)
-        shown.append(
-            {
-                "id": bucket.id.hex(),
-                "created": format_date(bucket.created_ms),
-                "globalAliases": _aliases(bucket),
-                "localAliases": [{"accessKeyId": key_id, "alias": name} for key_id, name in local],
-            }
-        )
-    return shown
+    return [
+        {
+            "id": bucket.id.hex(),
+            "created": format_date(bucket.created_ms),
+            "globalAliases": _aliases(bucket),
+            "localAliases": [
+                {"accessKeyId": key_id, "alias": name} for key_id, name in local_aliases_of(bucket)
+            ],
+        }
+        async for bucket in yielding(_page(context, fields))
+    ]
 
 
 @reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
@@ -288,11 +285,10 @@ async def buckets_json(context: AdminContext, buckets: Sequence[Bucket]) -> list
     links: dict[BucketId, list[ShareLink]] = {}
     for link in valid_links(context.catalog, context.clock.now_ms()):
         links.setdefault(link.bucket_id, []).append(link)
-    shown = []
-    for bucket in buckets:
-        await asyncio.sleep(0)
-        shown.append(_bucket_json(context, bucket, counters[bucket.id], links.get(bucket.id, [])))
-    return shown
+    return [
+        _bucket_json(context, bucket, counters[bucket.id], links.get(bucket.id, []))
+        async for bucket in yielding(buckets, 10)
+    ]
 
 
 def _bucket_json(

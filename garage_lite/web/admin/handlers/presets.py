@@ -148,7 +148,7 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
         await _revoke_permissions(context, bucket_id, key)
     return {
         "bucket": await bucket_json(context, bucket_id),
-        "key": key_json(context, key, show_secret=is_new),
+        "key": await key_json(context, key, show_secret=is_new),
     }
 
 

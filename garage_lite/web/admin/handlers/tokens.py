@@ -8,6 +8,7 @@ from typing import Any, Final
 from garage_lite.core.errors import NoSuchAdminToken
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.admin_tokens import TokenChange
+from garage_lite.core.tasks import yielding
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -24,7 +25,8 @@ them."""
 @reads("ListAdminTokens")
 async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
     configured = [_configured_json(*each) for each in context.access.configured.items()]
-    return configured + [_token_json(context, each) for each in context.catalog.admin_tokens()]
+    tokens = yielding(context.catalog.admin_tokens())
+    return configured + [_token_json(context, each) async for each in tokens]
 
 
 @reads("GetAdminTokenInfo", "id", "search")

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
+from garage_lite.core.tasks import yielding
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.http.origin import Environment
 
@@ -23,12 +22,8 @@ def rights_of(ctx: RequestContext, bucket: Bucket) -> Rights:
 
 async def visible_buckets(ctx: RequestContext) -> list[Bucket]:
     """Return the buckets in which something was given to the user, sorted by id."""
-    found = []
-    for bucket in ctx.node.s3.catalog.buckets():
-        await asyncio.sleep(0)
-        if rights_of(ctx, bucket).sees_bucket:
-            found.append(bucket)
-    return found
+    buckets = yielding(ctx.node.s3.catalog.buckets(), 20)
+    return [bucket async for bucket in buckets if rights_of(ctx, bucket).sees_bucket]
 
 
 def require_own_key(ctx: RequestContext, key_id: str) -> None:

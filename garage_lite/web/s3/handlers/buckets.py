@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import binascii
 import logging
@@ -27,6 +26,7 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.bucket_settings import OWNERSHIP
+from garage_lite.core.tasks import yielding
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import creates_with_lock
@@ -58,10 +58,8 @@ async def list_buckets(context: S3Context, request: S3Request) -> HttpResponse:
         named = [bucket for bucket in context.catalog.buckets() if names_key(bucket, key.id)]
         if request.identity is not None:
             lists_all = _permits(request, LIST_ALL_BUCKETS, granted=False)
-            for bucket in context.catalog.buckets():
-                if lists_all or is_listed(request, bucket):
-                    named.append(bucket)
-                await asyncio.sleep(0)
+            buckets = yielding(context.catalog.buckets(), 20)
+            named += [each async for each in buckets if lists_all or is_listed(request, each)]
         local = key.aliases_by_bucket()
         for bucket in (*context.catalog.buckets_of(key.id), *named):
             for name in names_of(bucket, local):

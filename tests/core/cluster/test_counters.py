@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.cluster.table import counters
-from garage_lite.core.cluster.table.counters import read_many_counters
+from garage_lite.core.cluster import counters
+from garage_lite.core.cluster.counters import read_many_counters
 from garage_lite.core.cluster.table.service import READ, ReadOp
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.ids import BucketId

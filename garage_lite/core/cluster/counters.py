@@ -20,7 +20,7 @@ from garage_lite.core.layout.lookup import Lookup, NodeSet
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.rowkeys import Table, counter_row, partition_of_row
 from garage_lite.core.table.read_merge import highest_counters
-from garage_lite.core.tasks import map_bounded
+from garage_lite.core.tasks import map_bounded, yielding
 from garage_lite.core.wire.mux import PeerFailed
 
 KEYS_PER_REQUEST: Final = 1000
@@ -44,7 +44,7 @@ async def read_many_counters(
     replies = await tables.timed(Table.COUNTER, _read(tables, keys))
     return {
         bucket: highest_counters(rows.get(key) for rows in replies)
-        for bucket, key in zip(buckets, keys, strict=True)
+        async for bucket, key in yielding(zip(buckets, keys, strict=True))
     }
 
 
