@@ -126,10 +126,12 @@ def compressed(
 
     A small sample is tested first, so incompressible content costs almost nothing.
     """
-    if size > WHOLE_SAMPLE_BYTES:
-        sample = b"".join(_samples(parts, size))
-        if not _saves_enough(len(compressor.compress(sample)), len(sample)):
-            return None
+    if size <= WHOLE_SAMPLE_BYTES:
+        whole = compressor.compress(b"".join(parts))
+        return [whole] if _saves_enough(len(whole), size) else None
+    sample = b"".join(_samples(parts, size))
+    if not _saves_enough(len(compressor.compress(sample)), len(sample)):
+        return None
     stream = compressor.compressobj(size=size)
     frame = [piece for part in parts if (piece := stream.compress(part))]
     frame.append(stream.flush())

@@ -3,7 +3,8 @@
 aiohttp parses, limits and queues requests. A request whose body is still arriving takes aiohttp's
 normal path, with a loop per connection and a task and a response object per request. A complete
 request on an idle connection skips that: it runs in one task, which writes the response directly to
-the transport. Both paths call `Endpoint.serve`, so they behave the same.
+the transport. Many clients send a body right behind its head, so a small one is awaited briefly.
+Both paths call `Endpoint.serve`, so they behave the same.
 
 This is the only module that uses private names of aiohttp and asyncio. internals.py lists them, and
 fallback.py takes over if one has changed. tests/web/http/test_aiohttp_contract.py pins their
@@ -44,6 +45,9 @@ _SHRINK_FACTOR: Final = 2
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
 """Receive size shared by all requests in flight. It applies while each share exceeds the
 default."""
+AWAITED_BODY_BYTES_MAX: Final = 32 * KIB
+"""A body up to this size fits the read buffer, and may be awaited for `BODY_WAIT_SECONDS`."""
+BODY_WAIT_SECONDS: Final = 0.005
 _INVALID_HTTP: Final = b"\0"
 """A byte that is invalid at any position of a request head."""
 
@@ -125,7 +129,7 @@ class StrictConnection(BoundedConnection):
 class HttpConnection(StrictConnection):
     """A client connection that serves complete requests on the fast path."""
 
-    __slots__ = ("_direct", "_endpoint", "_full", "_held", "_repair")
+    __slots__ = ("_body_timer", "_direct", "_endpoint", "_full", "_held", "_repair")
 
     def __init__(self, server: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
         super().__init__(server, **settings)
@@ -135,11 +139,18 @@ class HttpConnection(StrictConnection):
         self._held: asyncio.Future[None] | None = None
         """The future that aiohttp's loop waits on, hidden from aiohttp during a fast-path
         request."""
+        self._body_timer: asyncio.TimerHandle | None = None
+        """Set while a request is held back for its body."""
         self._full = False
         """Whether the body buffer was full at the last check."""
 
     def data_received(self, data: bytes) -> None:
         data = self._repair.feed(data)
+        if self._body_timer is not None:
+            super().data_received(data)
+            if self._body.is_eof() or len(self._messages) != 1:
+                self._stop_awaiting_body()
+            return
         waiter = self._waiter
         if waiter is None or waiter.done() or self._messages:
             super().data_received(data)
@@ -156,19 +167,39 @@ class HttpConnection(StrictConnection):
             self.set_deadline(HEADER_SECONDS_MAX)
             return
         self.clear_deadline()
+        self._begin_request(may_wait=True)
+
+    def _begin_request(self, *, may_wait: bool) -> None:
+        """Choose the path of the first queued request, on a connection that was idle."""
         message, payload = self._messages[0]
         if (
             len(self._messages) == 1
             and isinstance(message, RawRequestMessage)
-            and payload.is_eof()
             and not self._upgraded
             and not (self._close or self._force_close)
         ):
-            self._messages.popleft()
-            self._serve_directly(HttpExchange(message, payload, self))
-        elif self._waiter is not None:
+            if payload.is_eof():
+                self._messages.popleft()
+                self._serve_directly(HttpExchange(message, payload, self))
+                return
+            is_small = 0 < self._body_bytes <= AWAITED_BODY_BYTES_MAX
+            if may_wait and is_small and "Expect" not in message.headers:
+                self._held, self._waiter = self._waiter, None
+                self._body_timer = self._loop.call_later(
+                    BODY_WAIT_SECONDS, self._stop_awaiting_body
+                )
+                return
+        if self._waiter is not None:
             self._adjust_receive_size()
             self._waiter.set_result(None)
+
+    def _stop_awaiting_body(self) -> None:
+        """Begin the request that is held back for its body, if there is one."""
+        if self._body_timer is not None:
+            self._body_timer.cancel()
+            self._body_timer, self._waiter, self._held = None, self._held, None
+            if self._waiter is not None and not self._waiter.done():
+                self._begin_request(may_wait=False)
 
     def _adjust_receive_size(self) -> None:
         """Set the receive size for a body: larger under light load, smaller under heavy load.
@@ -256,7 +287,11 @@ class HttpConnection(StrictConnection):
     def eof_received(self) -> bool:  # type: ignore[override]
         """Handle the client's half-close. Over TLS, no response can be sent after it."""
         # Wait one loop iteration, so that a request that arrived just before has been started.
-        self._loop.call_soon(self._on_half_close)
+        if self._body_timer is None:
+            self._loop.call_soon(self._on_half_close)
+        else:
+            self._stop_awaiting_body()
+            self._loop.call_soon(self._loop.call_soon, self._on_half_close)
         return self.transport is not None and self.transport.can_write_eof()
 
     def _on_half_close(self) -> None:
@@ -269,6 +304,7 @@ class HttpConnection(StrictConnection):
             self.transport.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        self._stop_awaiting_body()
         direct = self._direct
         super().connection_lost(exc)
         if direct is not None:
@@ -277,6 +313,7 @@ class HttpConnection(StrictConnection):
     async def shutdown(self, timeout: float | None = 15.0) -> None:  # noqa: ASYNC109
         """Wait up to `timeout` seconds for the request in flight to finish."""
         self._close = True
+        self._stop_awaiting_body()
         if self._direct is not None:
             await asyncio.wait([self._direct], timeout=timeout)
         await super().shutdown(timeout)

@@ -68,6 +68,37 @@ async def test_both_ways_answer_alike(w: S3World) -> None:
     wire.close()
 
 
+@FAST_PATH_ONLY
+@pytest.mark.parametrize("then", ["rest", "rest and another request", "half-close", "timeout"])
+async def test_a_small_body_is_awaited_for_the_fast_path(
+    w: S3World, monkeypatch: pytest.MonkeyPatch, then: str
+) -> None:
+    kind = http_connection.HttpConnection
+    seen: list[http_connection.HttpConnection] = []
+    direct: list[str] = []
+    begin, serve = kind._begin_request, kind._serve_directly
+    monkeypatch.setattr(http_connection, "BODY_WAIT_SECONDS", 0 if then == "timeout" else 3600)
+    monkeypatch.setattr(kind, "_begin_request", lambda c, **k: (seen.append(c), begin(c, **k)))
+    monkeypatch.setattr(
+        kind, "_serve_directly", lambda c, e: (direct.append(e.method), serve(c, e))
+    )
+    wire, content = await w.wire(), bytes(8000)
+    await wire.send(signed(w, "HEAD", "/bucket"))
+    await wire.answer("HEAD")
+    seen.clear()
+    await wire.send(signed(w, "PUT", "/bucket/k", content)[:-5000])
+    await until_async(lambda: len(seen) == 1 + (then == "timeout"))
+    if then == "half-close":
+        wire.writer.write_eof()
+    else:
+        await wire.send(content[:5000] + signed(w, "GET", "/bucket/k") * ("another" in then))
+    assert (await wire.answer("PUT")).status == (400 if then == "half-close" else 200)
+    if "another" in then:
+        assert (await wire.answer("GET")).body == content
+    assert ("PUT" in direct) == (then == "rest")
+    wire.close()
+
+
 async def test_pipelined_requests_are_answered_in_order(w: S3World) -> None:
     for number in range(40):
         await w.call("PUT", f"/bucket/{number}", body=b"%d" % number)
