@@ -35,8 +35,8 @@ class Notice(NamedTuple):
     kind: NoticeKind
     names: tuple[str, ...] = ()
     """Display names of the nodes that it is about."""
-    size: int = 0
-    """For FORWARDING, the bytes that they have yet to receive."""
+    megabytes: int = 0
+    """For FORWARDING, what they have yet to receive, rounded up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
     kinds = {kind for kind, _ in about}
     if is_changing and kinds.isdisjoint({NoticeKind.JOINING, NoticeKind.RETIRING}):
         kinds.add(NoticeKind.REBALANCING)
-    sizes = {NoticeKind.FORWARDING: sum(node.backlog_bytes for node in nodes)}
+    sizes = {NoticeKind.FORWARDING: -(-sum(node.backlog_bytes for node in nodes) // 1_000_000)}
     return [
         Notice(kind, tuple(name for each, name in about if each is kind), sizes.get(kind, 0))
         for kind in NoticeKind

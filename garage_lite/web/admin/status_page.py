@@ -97,7 +97,10 @@ async def health_summary(
     remarks += [zone_warning_text(warning, language) for warning in warnings]
     faults = (NoticeKind.ALARM, NoticeKind.COMPACTION_STOPPED)
     needs_attention = bool(remarks) or any(notice.kind in faults for notice in state.notices)
-    remarks += [notice_text(notice.kind.value, notice.names, language) for notice in state.notices]
+    remarks += [
+        notice_text(notice.kind.value, notice.names, language, notice.megabytes)
+        for notice in state.notices
+    ]
     status = health(context).status
     if status == "unavailable":
         return "bad", t("status.unavailable"), remarks

@@ -147,7 +147,7 @@ async def remove_lost_nodes(context: AdminContext, fields: AdminFields) -> Any:
 
 
 def _notice_json(notice: Notice) -> dict[str, Any]:
-    size = {"megabytes": -(-notice.size // 1_000_000)} if notice.size else {}
+    size = {"megabytes": notice.megabytes} if notice.megabytes else {}
     return {"kind": notice.kind.value, "names": list(notice.names), **size}
 
 

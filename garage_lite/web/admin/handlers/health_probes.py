@@ -256,7 +256,7 @@ def safety(
     """Return the redundancy of the worst partition, considering both rows and blocks.
 
     `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
-    that lack blocks. Those in `following` lack forwarded blocks, each of which a quorum has.
+    that lack blocks. Those in `following` have a backlog of forwarded blocks.
     """
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
@@ -282,7 +282,7 @@ def safety(
     )
     behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
     receiving = {node for node in up if node.hex() in following}
-    live_copies = [_live_copies(each, intact, behind, receiving) for each in writers]
+    least = [live_copies(each, intact, behind, receiving) for each in writers]
     writable = not refuses_clients and all(
         sum(node in able for node in replica_set.nodes) >= replica_set.needed
         for replica_set in writers
@@ -295,12 +295,17 @@ def safety(
         and not (intact if up >= set(replica_set.nodes) else complete).isdisjoint(replica_set.nodes)
         for replica_set in readers
     )
-    return Safety(copies, min(live_copies), writable, readable)
+    return Safety(copies, min(least), writable, readable)
 
 
-def _live_copies(
+def live_copies(
     replicas: NodeSet, intact: set[NodeId], behind: set[NodeId], receiving: set[NodeId]
 ) -> int:
+    """Return the fewest copies that any data of these replicas has on the `intact` nodes.
+
+    Nodes that are `behind` may lack anything. Those that are `receiving` lack forwarded blocks, but
+    not the same ones, since a write quorum has each.
+    """
     nodes = intact.intersection(replicas.nodes)
     lacking = min(len((nodes - behind) & receiving), len(replicas.nodes) - replicas.needed)
     # If all replicas are catching up, each gets its missing data from another, so together they

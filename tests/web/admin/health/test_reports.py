@@ -15,6 +15,7 @@ from garage_lite.core.errors import DiskFull, StorageFailed, Unavailable
 from garage_lite.core.health.conditions import KIND_OF_LOSS
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.ports import VolumeState
@@ -24,6 +25,7 @@ from garage_lite.core.workers.block import presence
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.event_messages import message_of, sample_message
 from garage_lite.web.admin.handlers.health import FaultProbe
+from garage_lite.web.admin.handlers.health_probes import live_copies
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -212,6 +214,7 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
         (PeerFailed("NoSuchEndpoint", "There is no operation", 404), set()),
         (Unavailable("no answer"), {"no_report"}),
         ({"checking": True}, {"checking"}),
+        ({"forwardBacklogBytes": 5}, {"forwarding"}),
         ({"troubles": [{"kind": "no_inodes", "detail": {}}, {"kind": "newer"}]}, {"no_inodes"}),
         (
             {
@@ -225,7 +228,7 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
             {"limit_reached", "copying_paused"},
         ),
     ],
-    ids=["older release", "silent", "checking", "trouble", "missing disk", "no room"],
+    ids=["older release", "silent", "checking", "backlog", "trouble", "missing disk", "no room"],
 )
 async def test_what_another_node_reports(lone, answer, expected):
     await lay_out(lone, "a", "b")
@@ -316,3 +319,31 @@ async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
 def test_the_test_alert_uses_the_name_of_the_other_alerts():
     message = sample_message("en", "", "vm", "attic")
     assert "from attic." in message.text and message.event["node"] == "vm"
+
+
+@pytest.mark.parametrize(
+    ("intact", "behind", "receiving", "copies"),
+    [
+        ("abc", "", "", 3),
+        ("abc", "", "c", 2),
+        ("abc", "", "bc", 2),
+        ("bc", "", "bc", 1),
+        ("abc", "b", "c", 1),
+        ("abc", "c", "c", 2),
+        ("c", "", "c", 0),
+    ],
+)
+def test_a_forwarded_block_lacks_at_most_one_of_three_copies(intact, behind, receiving, copies):
+    replicas = NodeSet(1, ("a", "b", "c"), 2)
+    assert live_copies(replicas, set(intact), set(behind), set(receiving)) == copies
+
+
+async def test_a_backlog_is_shown_and_is_no_fault(lone):
+    await lay_out(lone, "z")
+    lone.context.storage.blocks.service.expected[BLOCK] = 2_500_000
+    assert await verdicts(lone.context) == ({"forwarding"}, "healthy", "warn")
+    (notice,) = (await lone.do("ListClusterTroubles"))["notices"]
+    assert notice["megabytes"] == 3
+    assert "has yet to receive 3 MB of recent uploads" in " ".join(
+        (await health_summary(lone.context))[2]
+    )
