@@ -50,6 +50,7 @@ class Feature(Enum):
     THUMBNAILS = 4, "Storing thumbnails"
     RANGE_DIGESTS = 4, "Comparing replicas by key range"
     FORWARDING = 4, "Forwarding blocks between replicas"
+    SHARED_PUTS = 4, "Sending several small objects in one message"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

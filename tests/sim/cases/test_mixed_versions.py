@@ -12,7 +12,7 @@ import asyncio
 import msgpack
 import pytest
 
-from garage_lite.core.cluster.block.service import PUT
+from garage_lite.core.cluster.block.service import PUT, PUT_MANY
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PREPARE
 from garage_lite.core.cluster.table.service import READ, WRITE
 from garage_lite.core.cluster.table.settings_lease import RENEW
@@ -65,11 +65,11 @@ def test_a_node_that_sends_unknown_fields_is_understood(newer: int) -> None:
     async def test(cluster: Cluster) -> None:
         with saying_more({cluster.nodes[newer].id}) as called:
             await write_everywhere(cluster)
-        assert {WRITE, READ, PREPARE, ACCEPT, LEARN, PUT, RENEW} <= called
+        assert {WRITE, READ, PREPARE, ACCEPT, LEARN, PUT, PUT_MANY, RENEW} <= called
         assert any(endpoint.startswith("sync/") for endpoint in called)
 
     async def write_everywhere(cluster: Cluster) -> None:
-        for size in (10, 20_000):
+        for size in (10, 20_000, 1_100_000):
             for number in range(3):
                 content = b"%d" % number * size
                 await put(cluster, number, content, None)

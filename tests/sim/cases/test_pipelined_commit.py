@@ -15,7 +15,7 @@ from garage_lite.core.cluster.block.pipelined_commit import (
     OFFER,
     WAITING_MAX,
 )
-from garage_lite.core.cluster.block.service import PUT
+from garage_lite.core.cluster.block.service import PUT_MANY
 from garage_lite.core.errors import DiskFull, Unavailable
 from garage_lite.core.ids import BlockHash, DataId
 from garage_lite.core.model.block_lists import BlockRef
@@ -44,7 +44,8 @@ def versions_held(cluster: Cluster) -> list[int]:
 
 
 def blocks_held_up(cluster: Cluster, *to: int) -> Hold:
-    return cluster.network.hold(lambda node, called, _: called == PUT and node in cluster.ids(to))
+    nodes = cluster.ids(to)
+    return cluster.network.hold(lambda node, called, _: called == PUT_MANY and node in nodes)
 
 
 @pytest.mark.parametrize(
@@ -90,7 +91,7 @@ def test_a_writer_without_the_block_offers_nothing(monkeypatch: pytest.MonkeyPat
         raise DiskFull
 
     async def test(cluster: Cluster) -> None:
-        monkeypatch.setattr(running(cluster)[0].storage.blocks.service, "keep", full)
+        monkeypatch.setattr(running(cluster)[0].storage.blocks.service, "keep_together", full)
         late = blocks_held_up(cluster, 2)
         writing = asyncio.ensure_future(put(cluster, 0, CONTENT, None))
         await asyncio.sleep(3)

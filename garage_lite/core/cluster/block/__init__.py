@@ -11,6 +11,8 @@ package must not know which objects the blocks belong to.
     sender             sends blocks and references to write quorums
     forwarder          sends a block to one distant replica, and has the others fetch it there
     backlog            the blocks that this node fetches in that way
+    shared_sender      sends several objects of one block in one message to each replica
+    shared_service     stores the blocks and rows of such a message together
     fetcher            hedged reads from peers, and transfer cost estimates
     bulk               serves many blocks to a peer in the order of the packs
     handoff            hands off blocks to their new owners

@@ -57,6 +57,7 @@ from garage_lite.core.wire.features import Feature
 if TYPE_CHECKING:
     from garage_lite.core.cluster.block.backlog import ForwardBacklog
     from garage_lite.core.cluster.block.local_batches import LocalBatches
+    from garage_lite.core.cluster.block.shared_sender import SharedSender
 
 log = logging.getLogger(__name__)
 
@@ -90,6 +91,7 @@ class BlockCoordinator:
         self.store = store
         self._cluster = cluster
         self._layout = layout
+        self._supports = supports
         self._commits = TaskSet(partial(log.error, "a commit of blocks failed: %r"))
         self._putting_again = asyncio.Semaphore(_PUTS_AGAIN_MAX)
         self.throttle = Throttle(store.clock)
@@ -142,17 +144,32 @@ class BlockCoordinator:
         """
         stored = await self.store.files.prepare(parts, compress=compress)
         del parts
-        await self._put_stored(block, stored, rows)
+        await self.put_stored(block, stored, rows)
 
-    async def _put_stored(
+    async def put_stored(
         self, block: BlockHash, stored: StoredBlock, rows: Sequence[Update]
     ) -> None:
+        """Like `put`, for a block in stored form."""
         if self.store.tables.single_node:
             with self._layout.writing():
                 await self.service.keep(block, stored, (), rows, verify=False)
             return
         references, others = _split_references(rows)
         await self._retry_on_new_layout(lambda: self._send(block, stored, references, others))
+
+    @property
+    def shares_puts(self) -> bool:
+        """Whether this is a cluster in which objects of one block can share their messages now."""
+        if self.store.tables.single_node or len(self._layout.lookup.versions) != 1:
+            return False
+        return self._supports(Feature.SHARED_PUTS)
+
+    def shared_sender(self) -> SharedSender:
+        """Return a sender of such messages. A single node never loads its module."""
+        from garage_lite.core.cluster.block.shared_sender import SharedSender
+
+        parts = self._cluster, self._layout, self.store, self.service, self.sender
+        return SharedSender(*parts, self.pipelined_commit.is_distant, self.put_stored)
 
     async def put_staged(self, put: StagedPut, parts: Sequence[Buffer], *, compress: bool) -> None:
         """Like `put`, but nothing need be durable before `commit`, which must be called even after
@@ -170,7 +187,7 @@ class BlockCoordinator:
                 except LayoutOutdated as stale:
                     await self.store.tables.pull_layout(stale.node)
             put.started.set()
-            await self._put_stored(put.block, stored, put.rows)
+            await self.put_stored(put.block, stored, put.rows)
             put.is_durable = True
         finally:
             put.started.set()

@@ -50,6 +50,7 @@ class SendWindow:
 
     def __init__(self) -> None:
         self._sizes: list[int] = []
+        self.windows_bytes = 0
         self._acknowledged: deque[tuple[float, int]] = deque(maxlen=_ACK_HISTORY_MAX)
         """The time and size in bytes of each recent acknowledgement."""
         self._turn = asyncio.Lock()
@@ -57,33 +58,39 @@ class SendWindow:
         self._time = asyncio.get_running_loop().time
 
     @property
-    def windows_bytes(self) -> int:
-        return sum(map(window_for, self._sizes))
+    def sent_bytes(self) -> int:
+        return sum(self._sizes)
 
     @asynccontextmanager
-    async def reserve(self, size: int) -> AsyncIterator[None]:
+    async def reserve(
+        self, size: int, *, window: int | None = None, initial_bytes: int = 0
+    ) -> AsyncIterator[None]:
         """Reserve room for a block of `size` bytes, in FIFO order.
 
-        The block counts as acknowledged if the context exits without an error.
+        `window` replaces `window_for(size)`. `initial_bytes` may be in flight however little was
+        acknowledged. The block counts as acknowledged if the context exits without an error.
         """
+        window = window or window_for(size)
         async with self._turn:
-            while not self._has_room(size):
+            while not self._has_room(size, window, initial_bytes):
                 self._released.clear()
                 await self._released.wait()
             self._sizes.append(size)
+            self.windows_bytes += window
         try:
             yield
             self._acknowledged.append((self._time(), size))
         finally:
             self._sizes.remove(size)
+            self.windows_bytes -= window
             self._released.set()
 
-    def _has_room(self, size: int) -> bool:
+    def _has_room(self, size: int, window: int, initial_bytes: int) -> bool:
         if len(self._sizes) < BLOCKS_MIN:
             return True
-        if self.windows_bytes + window_for(size) > WINDOWS_BYTES_MAX:
+        if self.windows_bytes + window > WINDOWS_BYTES_MAX:
             return False
-        return sum(self._sizes) + size <= self.recent_bytes
+        return self.sent_bytes + size <= max(initial_bytes, self.recent_bytes)
 
     @property
     def recent_bytes(self) -> int:

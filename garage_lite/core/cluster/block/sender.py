@@ -275,7 +275,7 @@ class BlockSender:
             else:
                 work = self._send(sending, lookup, node, put)
             sending.task = asyncio.create_task(work)
-            sending.task.add_done_callback(_clear_frames)
+            sending.task.add_done_callback(clear_frames)
             sends[sending] = node
         if forwarded is not None:
             forwarded.start({node: sending.task for sending, node in sends.items()})
@@ -316,6 +316,14 @@ class BlockSender:
             await self.forwarder.close()
 
     # --- sending to one node
+
+    def window(self, node: NodeId) -> SendWindow:
+        return self._windows[node]
+
+    def piece_bytes(self, node: NodeId) -> int:
+        """Large pieces cost less, but each must leave soon enough to show progress."""
+        recent_bytes = self._windows[node].recent_bytes
+        return recent_bytes // _PIECES_PER_SECOND if recent_bytes >= _FAST_BYTES else PIECE_BYTES
 
     async def _send_unless_forwarded(
         self, sending: BlockSend, lookup: Lookup, node: NodeId, put: _Put, forwarded: ForwardedPut
@@ -366,10 +374,7 @@ class BlockSender:
         """Stream a block to a peer. Also raises CallTimedOut if the transfer stops making
         progress."""
         stored, payload = put.stored, put.payload(lookup, background=background)
-        # Large pieces cost less, but each must leave soon enough to show progress.
-        recent_bytes = 0 if background else self._windows[node].recent_bytes
-        is_fast = recent_bytes >= _FAST_BYTES
-        piece_bytes = recent_bytes // _PIECES_PER_SECOND if is_fast else PIECE_BYTES
+        piece_bytes = PIECE_BYTES if background else self.piece_bytes(node)
         is_timed = not background and self.may_forward(stored.size)
         try:
             async with asyncio.timeout(STALL_SECONDS) as deadline:
@@ -561,7 +566,7 @@ def _failure(task: asyncio.Task[Any]) -> Exception | None:
     raise error
 
 
-def _clear_frames(task: asyncio.Task[Any]) -> None:
+def clear_frames(task: asyncio.Task[Any]) -> None:
     """Clear the stack frames of a failed send, because they keep the block in memory.
 
     The error, its frames and the task form a reference cycle, which the garbage collector would

@@ -4,6 +4,7 @@
                  rows, background?, ticket | nil, block | nil, timed?] and, unless it has the
                  block, a stream with it in stored form -> nil if it is durable, or "staged";
                  if timed, [that, seconds since the block arrived, bytes in the backlog]
+    block/put/many  see shared_service.py
     block/commit see replica_batches.py
     block/expect, block/fetch  see backlog.py
     block/refer  [layout version, references, rows]
@@ -43,6 +44,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextlib import AsyncExitStack
 from enum import IntEnum
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
@@ -84,10 +86,12 @@ from garage_lite.core.table.schema import Update
 
 if TYPE_CHECKING:
     from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
+    from garage_lite.core.cluster.block.shared_service import SharedService
 
 log = logging.getLogger(__name__)
 
 PUT: Final = "block/put"
+PUT_MANY: Final = "block/put/many"
 COMMIT: Final = "block/commit"
 REFER: Final = "block/refer"
 EXPECT: Final = "block/expect"
@@ -147,6 +151,15 @@ class Expectation(IntEnum):
     """It can't store blocks now."""
 
 
+class BlockWithRows(NamedTuple):
+    """What a replica stores of one put. Without `stored`, that is only `rows`."""
+
+    block: BlockHash
+    stored: StoredBlock | None
+    references: Sequence[ReferenceRow]
+    rows: Sequence[Update]
+
+
 class BlockService:
     """Access to this node's blocks, by direct calls locally and by RPC for peers."""
 
@@ -166,6 +179,7 @@ class BlockService:
 
     def serve(self, endpoints: Endpoints) -> None:
         endpoints.serve(PUT, self._on_put)
+        endpoints.serve(PUT_MANY, lambda request: self.shared.on_put(request))
         endpoints.serve(COMMIT, self._on_commit)
         endpoints.serve(REFER, self._on_refer)
         endpoints.serve(GET, self._on_get)
@@ -190,6 +204,13 @@ class BlockService:
 
             self._batches = ReplicaBatches(self._store, self._layout, self._announce_stored)
         return self._batches
+
+    @cached_property
+    def shared(self) -> SharedService:
+        """The service for objects of one block. A single node never loads its module."""
+        from garage_lite.core.cluster.block.shared_service import SharedService
+
+        return SharedService(self._store, self._layout, self)
 
     def is_disk_slow(self) -> bool:
         """Return whether a block would have to wait, because every disk that takes it is slow."""
@@ -220,37 +241,39 @@ class BlockService:
         does not match the hash.
         """
         if ticket is None or self._closed or not self._store.files.writes_packs:
-            await _run_to_completion(self._keep(block, stored, references, rows, verify))
+            put = BlockWithRows(block, stored, references, rows)
+            await self.keep_together([put], verify=verify)
             return None
         rows = [*self._rows(references), *rows]
         await _run_to_completion(self.batches.stage(ticket, block, stored, rows, verify=verify))
         return STAGED
 
-    async def _keep(
-        self,
-        block: BlockHash,
-        stored: StoredBlock,
-        references: Sequence[ReferenceRow],
-        rows: Sequence[Update],
-        verify: bool,
-    ) -> None:
+    async def keep_together(self, puts: Sequence[BlockWithRows], *, verify: bool) -> None:
+        """Like `keep`, with one sync and one record for all of the puts, or else for none."""
+        await _run_to_completion(self._keep(puts, verify))
+
+    async def _keep(self, puts: Sequence[BlockWithRows], verify: bool) -> None:
         store = self._store
-        async with store.locks.hold(block):
-            rows = [*self._rows(references), *rows]
-            affinity = store.affinity_of_rows(rows) or store.affinity_of(block)
+        blocks = [(put.block, put.stored) for put in puts if put.stored is not None]
+        async with store.locks.hold(*(block for block, _ in blocks)):
+            rows = [row for put in puts for row in (*self._rows(put.references), *put.rows)]
             with store.files.begin_write() as write:
-                await write.add_stored([(block, stored)], verify=verify, affinity=affinity)
+                if blocks:
+                    affinity = store.affinity_of_rows(rows) or store.affinity_of(blocks[0][0])
+                    await write.add_stored(blocks, verify=verify, affinity=affinity)
                 try:
                     await self._write([*rows, *write.rows()])
                 except NodeError:
-                    if store.files.has(block):
-                        await store.queue_resync(block)
+                    for block, _ in blocks:
+                        if store.files.has(block):
+                            await store.queue_resync(block)
                     raise
             self._announce_stored()
-            if not self._any_live(references) and not store.local_state(block).live:
-                # An abort overtook these references, so they were already deleted when they
-                # arrived.
-                await store.queue_resync(block)
+            for block, stored, references, _ in puts:
+                if stored and not self._any_live(references) and not store.local_state(block).live:
+                    # An abort overtook these references, so they were already deleted when they
+                    # arrived.
+                    await store.queue_resync(block)
 
     async def keep_if_missing(self, block: BlockHash, stored: StoredBlock) -> None:
         """Durably store a verified block whose references have come before it."""
@@ -345,7 +368,7 @@ class BlockService:
             if request.stream is None:
                 buffers = [more[1]]
             else:
-                buffers = await self._receive(request.stream, size, background)
+                buffers = await self.receive(request.stream, size, background)
             stored = StoredBlock(compressed, buffers)
             if stored.size != size or plain_size(stored) != plain:
                 raise BlockCorrupt(f"block {block.hex()} is not as long as announced")
@@ -365,7 +388,7 @@ class BlockService:
                 return durable
         raise InvalidArgument("a peer sent a malformed block message")
 
-    async def _receive(
+    async def receive(
         self, stream: AsyncIterator[Buffer], size: int, background: bool
     ) -> list[Buffer]:
         """Read a stream of exactly `size` bytes. Raises Unavailable if it stalls."""

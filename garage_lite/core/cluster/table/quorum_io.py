@@ -429,14 +429,15 @@ def _fail(outcome: QuorumRound) -> NoReturn:
     for kind in (Undecided, BucketClosing):
         if outcome.failed_with(kind):
             raise kind
-    if outcome.failed_with(DamagedRow):
-        raise error from DamagedRow()
+    for cause in (DamagedRow, Fenced):
+        if outcome.failed_with(cause):
+            raise error from cause()
     raise error
 
 
 def may_concern_one_row(error: Exception) -> bool:
     """Return whether a request that failed with `error` might succeed for some of its rows."""
-    return isinstance(error, Fenced | DiskFull) or isinstance(error.__cause__, DamagedRow)
+    return isinstance(error, Fenced | DiskFull) or isinstance(error.__cause__, DamagedRow | Fenced)
 
 
 def _split_messages(

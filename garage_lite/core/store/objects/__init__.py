@@ -14,6 +14,7 @@ thumbnails      the thumbnails of versions
 lock/           enforcement of Object Lock
 one_block       reading a body that may fit one block, and choosing its path
 one_block_local the short path of a single node
+one_block_cluster  the short path of a cluster
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks

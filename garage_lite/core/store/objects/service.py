@@ -172,7 +172,15 @@ class Objects:
         return put_in_blocks(put, chunks, self._short_path)
 
     def _short_path(self) -> ShortPath | None:
-        return self._put_locally if self._tables.single_node else None
+        if self._tables.single_node:
+            return self._put_locally
+        return self._put_in_cluster if self._storage.blocks.shares_puts else None
+
+    @cached_property
+    def _put_in_cluster(self) -> ShortPath:
+        from garage_lite.core.store.objects.one_block_cluster import ClusterPuts
+
+        return ClusterPuts(self._storage).put
 
     @cached_property
     def _put_locally(self) -> ShortPath:

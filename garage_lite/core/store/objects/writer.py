@@ -212,12 +212,12 @@ class DataWriter:
         """Their memory, which is already detached from the reservation."""
         self._batch_timer: asyncio.TimerHandle | None = None
         self._hashing = asyncio.Lock()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Future[None]] = set()
         self._in_flight: dict[bytes, Sequence[Update]] = {}
         """Rows of the blocks that were sent but are not yet durable, by the key of their page."""
         self._sent: list[StagedPut] = []
         """The blocks for which the replicas have not been asked to commit."""
-        self._commits: set[asyncio.Task[None]] = set()
+        self._commits: set[asyncio.Future[None]] = set()
         """Those of `_tasks` that wait for the replicas to commit."""
         self._unsent = 0
         self._open_batches: list[StagedBatch] = []
@@ -231,7 +231,7 @@ class DataWriter:
         self._progress = asyncio.Event()
         self._failure: BaseException | None = None
         self._lease_until_ms = 0
-        self._begun: asyncio.Task[None] | None = None
+        self._begun: asyncio.Future[None] | None = None
         self._last_write: asyncio.Task[None] | None = None
         self._only_pipelined = False
         """Whether the final write was only pipelined to peers and never sent, because its blocks
@@ -300,6 +300,24 @@ class DataWriter:
             elif self._batch_timer is None:
                 loop = asyncio.get_running_loop()
                 self._batch_timer = loop.call_later(_BATCH_WAIT_S, self._launch)
+
+    def add_sent_block(
+        self, block: BlockEntry, size: int, stored: asyncio.Future[Any]
+    ) -> list[Update]:
+        """End the stream with its only block, of `size` plaintext bytes, which the caller sends.
+
+        Return the page, the reference and the pending row. The caller must resolve `stored` once
+        they and the block are durable, or have failed.
+        """
+        self._stop_staging()
+        self._reservation.close()
+        self._offset = size
+        rows = [*self._rows_of([block], size), self._lease()]
+        self._in_flight[rows[0].key] = rows
+        self._begun = stored
+        self._tasks.add(stored)
+        stored.add_done_callback(self._stored)
+        return rows
 
     async def share(self, page: Sequence[BlockEntry], overhead: int = 0) -> None:
         """Append up to PAGE_BLOCKS blocks that are already stored, and to which encryption has
@@ -406,10 +424,9 @@ class DataWriter:
 
     @property
     def _can_pipeline(self) -> bool:
-        is_sent = self._failure is None and not self._unsent and not self._open_batches
-        return is_sent and bool(
-            self._storage.blocks.pipelined_commit.recipients(self._unacknowledged)
-        )
+        if self._failure is not None or self._unsent or self._open_batches or not self._tasks:
+            return False
+        return bool(self._storage.blocks.pipelined_commit.recipients(self._unacknowledged))
 
     async def _write_pipelined(
         self,
@@ -519,7 +536,7 @@ class DataWriter:
         task.add_done_callback(self._stored)
         return task
 
-    def _stored(self, task: asyncio.Task[None]) -> None:
+    def _stored(self, task: asyncio.Future[None]) -> None:
         self._tasks.discard(task)
         self._commits.discard(task)
         self._progress.set()
@@ -722,7 +739,7 @@ def _has_hung(task: asyncio.Task[None]) -> bool:
     return not task.cancelled() and isinstance(task.exception(), DiskNotResponding)
 
 
-async def _failed(task: asyncio.Task[None]) -> bool:
+async def _failed(task: asyncio.Future[None]) -> bool:
     """Wait for a task and return whether it raised or was cancelled."""
     await asyncio.wait([task])
     return task.cancelled() or task.exception() is not None
