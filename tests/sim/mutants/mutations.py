@@ -45,6 +45,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
 from tests.sim.mutants.object_lock import OBJECT_LOCK
+from tests.sim.mutants.one_block import ONE_BLOCK
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
 from tests.sim.mutants.paxos import BALLOTS
 from tests.sim.mutants.runner import Mutant, Patch
@@ -659,6 +660,7 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *BALLOTS,
     *KEEPING,
     *BLOCKS,
+    *ONE_BLOCK,
     *VERSIONING,
     *OBJECT_LOCK,
 )

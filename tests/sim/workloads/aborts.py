@@ -98,7 +98,7 @@ async def blocks_come_late(run: Run) -> None:
     client = run.client("writer", writer)
     await client.put("key", small(run))
     late = [holding(run, PUT, [other], [writer]) for other in others]
-    writing = asyncio.create_task(client.put("key", of_size(run, 3)))
+    writing = asyncio.create_task(client.put("key", of_size(run, run.random.choice((3, 4, 4)))))
     await asyncio.sleep(run.random.uniform(0.2, 2))
     run.cluster.isolate([writer])
     for hold in late[: run.random.randrange(3)]:

@@ -17,6 +17,7 @@ import pytest
 from garage_lite.core.cluster.table.quorum_tables import QuorumTables
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.lsm.merge import live_rows
+from garage_lite.core.store.objects.one_block_cluster import ClusterPuts
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from tests.sim.harness.clients import Client
 from tests.sim.harness.simulation import Run
@@ -88,15 +89,22 @@ async def partly(run: Run, write: Step) -> None:
 @contextlib.contextmanager
 def after_timestamp_read(act: Callable[[], Awaitable[object]]) -> Iterator[None]:
     """Run `act` between the two phases of every plain write."""
-    read = QuorumTables.newest_clocks
+    read, send = QuorumTables.newest_clocks, ClusterPuts._newest_clock
 
     async def read_then_act(self: QuorumTables, prefixes: list[bytes]) -> dict[bytes, int]:
         clocks = await read(self, prefixes)
         await act()
         return clocks
 
+    async def send_then_act(self: ClusterPuts, request: Any) -> int:
+        clock = await send(self, request)
+        if request.reads_clock and request.stored.result() is not None:
+            await act()
+        return clock
+
     with pytest.MonkeyPatch.context() as patching:
         patching.setattr(QuorumTables, "newest_clocks", read_then_act)
+        patching.setattr(ClusterPuts, "_newest_clock", send_then_act)
         yield
 
 

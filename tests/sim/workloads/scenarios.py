@@ -19,6 +19,7 @@ from tests.sim.workloads import (
     directed,
     layout_changes,
     object_lock,
+    one_block,
     ranges,
     space,
     versioning,
@@ -143,6 +144,15 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "a batch is lost": Workload(
         batches.a_batch_is_lost, (linearizable, readable), (), aborts.rest, (3,), seeds=2
+    ),
+    "one request of a batch fails": Workload(
+        one_block.one_request_fails, (linearizable, readable), (), aborts.rest, (3,), seeds=3
+    ),
+    "power fails during shared puts": Workload(
+        one_block.power_fails, (linearizable, readable), (), aborts.rest, (3,), seeds=8
+    ),
+    "slow clocks share puts": Workload(
+        one_block.slow_clocks_write_last, (linearizable, readable), (), look, (3,), seeds=3
     ),
     "a commit is missed": Workload(
         aborts.a_commit_is_missed, (linearizable, readable), (), look, nodes=(3,), seeds=10
