@@ -3,7 +3,7 @@ anti-entropy. The package must not know about HTTP or S3 requests.
 
     quorum_calls  sends a request to several nodes and waits for quorums, with hedged reads
     counters      reads the counters of many buckets in one round trip
-    fan_out       sends a request to all replicas and collects their responses, for K2V
+    fan_out       sends a request to all replicas and collects their responses
     throttle      rate limit for background traffic
     timestamps    this node's hybrid clock timestamps, kept increasing across restarts
     agreed_time   whether a moment has passed on a majority of the nodes

@@ -57,6 +57,14 @@ async def test_a_list_shows_what_each_entry_does(lone: Lone) -> None:
     rows = [*map(account_update, accounts), *map(key_update, keys_with_patterns())]
     nameless = bucket_update(Bucket(catalog.bucket_id(99), 1))
     await catalog.store(lone.disk.replica, [*catalog.catalog_rows(6), *rows, nameless])
+    by_condition = {
+        "Principal": "*",
+        "Action": "s3:GetObject",
+        "Resource": f"arn:aws:s3:::{catalog.name_of(0)}/*",
+        "Condition": {"StringEquals": {"aws:userid": catalog.key_id(1)}},
+    }
+    first = {"bucketId": catalog.bucket_id(0).hex(), "policy": catalog.policy(by_condition)}
+    await lone.do("SetBucketPolicy", first)
     await lone.disk.store.commit([(counter_row(catalog.bucket_id(1)), Counters(3, 30).encode())])
     keys = await lone.do("ListKeysInfo")
     assert keys == [await lone.do("GetKeyInfo", {"id": each["accessKeyId"]}) for each in keys]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from bisect import bisect_left
 from collections.abc import Collection, Iterator
 from typing import Final
@@ -12,8 +11,9 @@ from garage_lite.core.model.access.settings import policy_of
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.tasks import yielding
 
-_BUCKETS_PER_YIELD: Final = 100
+_BUCKETS_PER_YIELD: Final = 20
 
 
 class KeyIndex:
@@ -28,9 +28,7 @@ class KeyIndex:
     @classmethod
     async def build(cls, catalog: CatalogCache) -> KeyIndex:
         index = cls(catalog)
-        for number, bucket in enumerate(index._buckets.values()):
-            if number % _BUCKETS_PER_YIELD == 0 or bucket.policy.value is not None:
-                await asyncio.sleep(0)
+        async for bucket in yielding(index._buckets.values(), _BUCKETS_PER_YIELD):
             for key_id in _named_keys(bucket):
                 index._by_key.setdefault(key_id, set()).add(bucket.id)
             index._by_name += [(name, bucket.id) for name, _ in bucket.aliases.items()]
@@ -62,7 +60,14 @@ class KeyIndex:
 
 def _named_keys(bucket: Bucket) -> Iterator[str]:
     yield from (key_id for key_id, _ in bucket.keys.items())
-    if (policy := policy_of(bucket)) is not None:
+    if (document := bucket.policy.value) is None:
+        return
+    # The stored form lists the principals, so that most policies need not be compiled here. A
+    # condition can name further keys, also in JSON escapes.
+    yield from document.get("keys", ())
+    text = document["text"].lower()
+    is_listed = "keys" in document and "aws:userid" not in text and "\\" not in text
+    if not is_listed and (policy := policy_of(bucket)) is not None:
         yield from policy.presets
         for statement in policy.statements:
             yield from statement.named_keys
