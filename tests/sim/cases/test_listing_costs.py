@@ -59,6 +59,8 @@ pytestmark = pytest.mark.tier("slow")
 
 ROUND_TRIP = 0.2
 SMALL, LARGE = 40, 400
+BACKGROUND_CALLS = 10_000
+"""What the workers and leases may add to a measurement. A product of the sizes is 160,000."""
 BUCKET, NAME = catalog.bucket_id(0).hex(), catalog.name_of(0)
 PARAMETERS = {
     "id": BUCKET,
@@ -279,7 +281,7 @@ def faults(name: str, small: Cost, large: Cost) -> list[str]:
         found.append("round trips")
     if large.peer_calls > small.peer_calls + 20 and not name.startswith("/api/links"):
         found.append("peer calls")  # Each link's file is looked up, but all at once.
-    if large.function_calls > 12 * small.function_calls:
+    if large.function_calls > 12 * small.function_calls + BACKGROUND_CALLS:
         found.append("work")
     if large.longest_turn > 50 * LARGE and name not in CHANGES:
         found.append("work without yielding")
