@@ -4,8 +4,8 @@ A block and its reference go to the block's owners. The pending row, the page an
 key's newest timestamp go to the bucket's replicas. See shared_service.py for the message.
 
 The quorums are counted for each request, which succeeds or fails by itself. A request that meets a
-layout change continues alone, as any other put. Sends to slow nodes continue in the background, as
-in sender.py.
+layout change continues alone, as any other put, and so does one whose block may be forwarded. Sends
+to slow nodes continue in the background, as in sender.py.
 """
 
 from __future__ import annotations
@@ -198,7 +198,17 @@ class SharedSender:
     async def put(self, puts: Sequence[SharedPut]) -> None:
         """Store the blocks and resolve each `done`. On return, their memory is free or counts among
         the stragglers."""
-        if len(self._layout.lookup.versions) != 1 or self._store.tables.single_node:
+        forwarded = {put.done: put for put in puts if self._spares_uplink(put)}
+        if not forwarded:
+            await self._put_together(puts)
+            return
+        await asyncio.gather(
+            self._put_together([put for put in puts if put.done not in forwarded]),
+            *(self._continue_alone(put, ()) for put in forwarded.values()),
+        )
+
+    async def _put_together(self, puts: Sequence[SharedPut]) -> None:
+        if not puts or len(self._layout.lookup.versions) != 1 or self._store.tables.single_node:
             await asyncio.gather(*(self._continue_alone(put, ()) for put in puts))
             return
         with self._layout.writing() as lookup:
@@ -208,6 +218,14 @@ class SharedSender:
             _resolve_if_decided(request)
         if left := [each for each in requests if not each.put.done.done()]:
             await asyncio.gather(*(self._continue_alone(one.put, one.newer_nodes) for one in left))
+
+    def _spares_uplink(self, put: SharedPut) -> bool:
+        """Return whether a block is better forwarded, which costs more CPU time than a batch."""
+        sender, lookup = self._sender, self._layout.lookup
+        if not sender.may_forward(put.stored.size):
+            return False
+        owners = lookup.block_writers(partition_of(put.block))
+        return sum(map(sender.forwarder.uplink.is_slow, filter(self._cluster.is_up, owners))) > 1
 
     async def _continue_alone(self, put: SharedPut, newer_nodes: Sequence[NodeId]) -> None:
         rows = [*put.rows, Update(put.reference.key, put.reference.value)]
@@ -280,6 +298,7 @@ class SharedSender:
         size, window = content.size, self._sender.window(node)
         is_streamed = size > IN_REQUEST_BYTES_MAX
         cost = window_for(size) if is_streamed else _IN_REQUEST_WINDOW_BYTES
+        is_timed = any(self._sender.may_forward(item.stored.size) for item in items if item.stored)
         payload = [lookup.versions[-1], [item.pack() for item in items]]
 
         async def pieces() -> AsyncIterator[Buffer]:
@@ -291,21 +310,26 @@ class SharedSender:
             for failures in itertools.count(1):
                 seconds = STALL_SECONDS + window.sent_bytes / _SLOW_BYTES_PER_SECOND
                 try:
-                    reply = await self._cluster.call(
+                    call = partial(
+                        self._cluster.call,
                         node,
                         PUT_MANY,
-                        [*payload, None if is_streamed else b"".join(buffers)],
+                        [*payload, None if is_streamed else b"".join(buffers), is_timed],
                         timeout=min(seconds, PUT_SECONDS),
                         priority=BULK,
                         stream=pieces() if is_streamed else None,
                         window=window_for(size),
                     )
+                    if is_timed:
+                        answers = await self._sender.forwarder.timed(node, size, call())
+                    else:
+                        answers = (await call()).payload
                     break
                 except PeerFailed as error:
                     if error.code != BUSY:
                         raise
                 await asyncio.sleep(backoff(failures, BUSY_SECONDS, BUSY_SECONDS_MAX))
-        return _read_answers(reply.payload, len(items))
+        return _read_answers(answers, len(items))
 
     def _send_missed_references(
         self, node: NodeId, items: Mapping[int, Item], task: asyncio.Task[Sequence[Answer]]

@@ -1,7 +1,8 @@
 """The replica's side of a message that stores the blocks of several objects of one block each.
 
-    block/put/many  [layout version, [item, ...], content | nil], and a stream if content is nil
-                    -> [[error | nil, newest clock value | nil], ...], one per item
+    block/put/many  [layout version, [item, ...], content | nil, timed?], and a stream if nil
+                    -> [[error | nil, newest clock value | nil], ...], one per item; if timed,
+                    within a response as for block/put
 
     item = [block, [compressed, uncompressed size, stored size] | nil, references, rows,
             object prefix | nil]
@@ -18,6 +19,7 @@ reason that may concern one item, each is stored by itself. An item without an e
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
@@ -121,9 +123,9 @@ class SharedService:
             return None  # The coordinator then makes a quorum read, which reports the error.
         return 0 if row is None else timestamp_of(row).clock
 
-    async def on_put(self, request: RpcRequest) -> list[Answer]:
+    async def on_put(self, request: RpcRequest) -> list[Any]:
         match request.payload:
-            case [int() as version, list() as sent, bytes() | None as content, *_] if (
+            case [int() as version, list() as sent, bytes() | None as content, *more] if (
                 0 < len(sent) <= SHARED_PUTS_MAX
             ):
                 announced = [_read_item(each) for each in sent]
@@ -145,7 +147,9 @@ class SharedService:
                 raise BlockCorrupt("a block is not as long as announced")
             items = list(_with_content(announced, pieces))
             self._layout.refuse_stale(request.peer, version)
-            return await self.keep(items, verify=True)
+            arrived = asyncio.get_running_loop().time()
+            answers = await self.keep(items, verify=True)
+        return self._service.timed_response(answers, arrived) if more[:1] == [True] else answers
 
 
 def _read_item(sent: Any) -> tuple[Item, _Form | None]:
