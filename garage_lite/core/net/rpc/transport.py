@@ -398,7 +398,8 @@ class Link(asyncio.BufferedProtocol):
         """Close immediately. Pending calls are failed with `error` as the reason."""
         if self._error is None:
             self._error = error
-        if self._transport is not None:
+        # asyncio fails to abort a transport that has closed after writing out its buffer.
+        if self._transport is not None and not self.closed.done():
             self._transport.abort()
 
     def pause_writing(self) -> None:

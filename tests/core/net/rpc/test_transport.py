@@ -98,6 +98,17 @@ async def serving(address: Address = LOOPBACK) -> AsyncIterator[Serving]:
     await server.listener.close()
 
 
+async def test_a_listener_closes_while_a_slow_peer_has_yet_to_read() -> None:
+    async with serving() as server:
+        there = await server.dial()
+        there.link.send(b"hello")
+        here = await server.first.get()
+        while not here.link._transport.get_write_buffer_size():
+            here.link.send(bytes(KIB))
+    await there.link.closed
+    assert here.ended == there.ended == [None]
+
+
 async def test_both_sides_speak() -> None:
     async with serving() as server:
         there = await server.dial()
