@@ -46,7 +46,7 @@ def slow_cluster(
             nodes.append(node)
             if public is not None:
                 target = f"127.0.0.1:{node.rpc_port}"
-                proxy = _proxy(machine, public, target, delay_ms, mbps, stall_ms)
+                proxy = start_proxy(machine, public, target, delay_ms, mbps, stall_ms)
                 undo.callback(proxy.wait)
                 undo.callback(proxy.kill)
         cluster = ProcessCluster(nodes)
@@ -72,7 +72,7 @@ def _start_prepared(cluster: ProcessCluster, prepare: Callable[[ProcessCluster],
     cluster.connect()
 
 
-def _proxy(
+def start_proxy(
     machine: Machine, listen: str, target: str, delay_ms: float, mbps: float, stall_ms: float
 ) -> subprocess.Popen[bytes]:
     command = [*machine.prefix, sys.executable, "-m", "tests.bench.link_proxy", listen, target]

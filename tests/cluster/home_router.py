@@ -141,7 +141,8 @@ def homes(
         undo.callback(home_router.stop)
         home_router.start(protocols)
         if cabled:
-            yield Homes(_cabled(undo, box, 1), _cabled(undo, friend, 2), home_router)
+            inside, outside = cable_to_test(undo, box, 1), cable_to_test(undo, friend, 2)
+            yield Homes(inside, outside, home_router)
         else:
             inside, outside = (("ip", "netns", "exec", name) for name in (box, friend))
             yield Homes(Machine(INSIDE, inside), Machine(FRIEND, outside), home_router)
@@ -172,7 +173,7 @@ def _join(one: tuple[str, str, str], other: tuple[str, str, str]) -> None:
         _run("ip", "-n", name, "link", "set", end, "up")
 
 
-def _cabled(undo: ExitStack, name: str, number: int) -> Machine:
+def cable_to_test(undo: ExitStack, name: str, number: int) -> Machine:
     """Return a machine with its own link to the test."""
     network = f"10.{100 + os.getpid() % 100}.{os.getpid() // 100 % 256}.{4 * number}"
     here, there = (f"{network.rpartition('.')[0]}.{4 * number + end}" for end in (1, 2))
