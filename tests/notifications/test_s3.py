@@ -16,9 +16,16 @@ from garage_lite.core.store import notifications
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.settings import SharedSettings
 from tests.core.workers.expiration import Expiring, rule
+from tests.web.http.connections import signed
 
 MINIO = "arn:minio:sqs::hook:webhook"
 ALL = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*")
+VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+LOCKED = (
+    b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>"
+    b"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention>"
+    b"</Rule></ObjectLockConfiguration>"
+)
 
 
 def config(*events, arn="arn:aws:sqs:::hook", kind="Queue", name="", filters=()):
@@ -81,6 +88,33 @@ async def test_each_way_to_create_an_object_has_its_event(w):
     assert w.queued()[-1].etag == etag.strip('"')
     sequences = [event.sequence for event in w.queued()]
     assert sequences == sorted(set(sequences))
+
+
+@pytest.mark.tier("medium")
+async def test_objects_that_are_stored_together_keep_their_locks_keys_and_events(w):
+    await w.call("PUT", "/bucket", "versioning=", body=VERSIONED)
+    assert (await w.call("PUT", "/bucket", "object-lock=", body=LOCKED)).status == 200
+    kinds = {
+        "plain": {},
+        "encrypted": {"x-amz-server-side-encryption": "AES256"},
+        "held": {"x-amz-object-lock-legal-hold": "ON"},
+        "damaged": {"x-amz-checksum-crc32": "AAAAAA=="},
+    }
+    sent = []
+    for key, headers in kinds.items():
+        wire = await w.wire()
+        sent.append((wire, signed(w, "PUT", f"/bucket/{key}", key.encode() * 99, **headers)))
+    await asyncio.gather(*(wire.send(request) for wire, request in sent))
+    assert [(await wire.answer("PUT")).status for wire, _ in sent] == [200, 200, 200, 400]
+    for wire, _ in sent:
+        wire.close()
+    del kinds["damaged"]
+    assert sorted(w.events()) == [("ObjectCreated:Put", key) for key in sorted(kinds)]
+    for key, headers in kinds.items():
+        answer = await w.call("GET", f"/bucket/{key}")
+        assert answer.body == key.encode() * 99
+        assert answer.headers["x-amz-object-lock-mode"] == "GOVERNANCE"
+        assert all(answer.headers[name] == value for name, value in headers.items())
 
 
 async def test_the_record_is_in_the_format_of_s3(w):

@@ -119,9 +119,11 @@ class LocalBatches:
         """Return the put itself if it must be alone."""
         if current() is not None:
             return put  # A trace shows the work of one request.
+        files = self._store.files
+        if not files.writes_packs:
+            return put  # Single files are synced one after the other, and may fail alone.
         if put.affinity is None:
             return checks
-        files = self._store.files
         if files.index.location(put.block) is not None:
             return put  # Its record is checked first, and that disk may be slow.
         return checks, *files.context.choice.order(put.affinity)[:1]

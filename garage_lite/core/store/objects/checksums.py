@@ -139,7 +139,7 @@ def _update(digest: ByteSink, parts: Sequence[Buffer]) -> None:
         digest.update(part)
 
 
-def digests_of(content: bytes, specs: Iterable[DigestSpec]) -> dict[str, bytes]:
+def digests_of(content: Buffer, specs: Iterable[DigestSpec]) -> dict[str, bytes]:
     """Return the MD5 and the named digests of content that is entirely in memory."""
     results = {MD5: hashlib.md5(content, usedforsecurity=False).digest()}
     for spec in specs:
@@ -150,6 +150,15 @@ def digests_of(content: bytes, specs: Iterable[DigestSpec]) -> dict[str, bytes]:
         else:
             spec.update(content)
     return results
+
+
+def digests_of_parts(parts: Sequence[Buffer], specs: Iterable[DigestSpec]) -> dict[str, bytes]:
+    """Like `digests_of`, for content in one or more parts."""
+    if len(parts) == 1:
+        return digests_of(parts[0], specs)
+    digests = MultiDigest({MD5, *specs})
+    digests.update(parts)
+    return digests.results()
 
 
 def is_combinable(algorithm: str) -> bool:

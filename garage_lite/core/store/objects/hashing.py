@@ -20,7 +20,7 @@ from garage_lite.core.store.objects.checksums import MultiDigest
 from garage_lite.core.store.objects.sse_c import SseCipher
 
 LOOP_BYTES_MAX: Final = 32 * KIB
-"""A whole stream up to this size is hashed on the event loop, to save the thread hand-off."""
+"""A whole body up to this size is hashed on the event loop, to save the thread hand-off."""
 PARALLEL_BYTES_MIN: Final = 512 * KIB
 """A smaller batch is hashed in one job, because waking more threads costs more than it saves."""
 PARALLEL_STREAMS_MAX: Final = 3
@@ -56,7 +56,9 @@ async def hash_batch(
         return await loop.run_in_executor(pool, hash_serially, digests, batch, cipher)
     updates = digests.split_update([part for block in batch for part in block.parts])
     jobs = [loop.run_in_executor(pool, update) for update in updates]
-    hashed = loop.run_in_executor(pool, lambda: [_hash_block(block, cipher) for block in batch])
+    hashed = loop.run_in_executor(
+        pool, lambda: [hash_block(block.parts, block.offset, cipher) for block in batch]
+    )
     await asyncio.gather(hashed, *jobs)
     return hashed.result()
 
@@ -68,15 +70,15 @@ def hash_serially(
     hashed = []
     for block in batch:
         digests.update(block.parts)
-        hashed.append(_hash_block(block, cipher))
+        hashed.append(hash_block(block.parts, block.offset, cipher))
     return hashed
 
 
-def _hash_block(block: PlainBlock, cipher: SseCipher | None) -> HashedBlock:
+def hash_block(parts: list[Buffer], offset: int, cipher: SseCipher | None) -> HashedBlock:
     """Encrypt a block if requested, and hash it. BLAKE3's own threads are slower at this size."""
-    stored = block.parts
+    stored = parts
     if cipher is not None:
-        stored = [cipher.encrypt(b"".join(block.parts), block.offset)]
+        stored = [cipher.encrypt(b"".join(parts), offset)]
     name = blake3(max_threads=1)
     for part in stored:
         name.update(part)

@@ -232,8 +232,16 @@ class MemoryBudget:
         finally:
             self._returning.release()
 
+    def try_detach(self, size: int) -> bool:
+        """Take memory for bytes that are stored at once, if it is free and no stream is waiting."""
+        if self._waiters or self.free < size:
+            return False
+        self.free -= size
+        self.detached += size
+        return True
+
     def release_detached(self, amount: int) -> None:
-        """Release the amount returned by `Reservation.detach`, after its data has been stored."""
+        """Release the amount of `Reservation.detach` or `try_detach`, once its data is stored."""
         self.detached -= amount
         self.release(amount)
 

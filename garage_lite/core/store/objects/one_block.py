@@ -17,9 +17,9 @@ from garage_lite.core.ids import DataId
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.ports import Buffer
-from garage_lite.core.store.objects.checksums import MD5, MultiDigest
+from garage_lite.core.store.objects.checksums import MD5, digests_of_parts
 from garage_lite.core.store.objects.commit import CommitFunction, SharedWrite, commit_version
-from garage_lite.core.store.objects.hashing import HashedBlock, PlainBlock, hash_serially
+from garage_lite.core.store.objects.hashing import HashedBlock, hash_block
 from garage_lite.core.store.objects.quotas import Reservation
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import SseCipher
@@ -67,6 +67,33 @@ class BlockPut(NamedTuple):
         )
 
 
+class WholeBody:
+    """A complete body that fits one block. It counts against the memory budget until `release`."""
+
+    __slots__ = ("_detached", "_parts", "put", "size")
+
+    def __init__(self, put: BlockPut, parts: list[Buffer], size: int, detached: int) -> None:
+        self.put = put
+        self.size = size
+        self._parts = parts
+        self._detached = detached
+
+    def hash(self) -> tuple[HashedBlock, dict[str, bytes]]:
+        """Return the body as a block, encrypted if requested, and the body's digests.
+
+        Call it once, on any thread.
+        """
+        parts, self._parts = self._parts, []
+        digests = digests_of_parts(parts, self.put.request.body.digests)
+        return hash_block(parts, 0, self.put.cipher), digests
+
+    def release(self) -> None:
+        """Return the body's memory to the budget. Further calls do nothing."""
+        detached, self._detached = self._detached, 0
+        if detached:
+            self.put.storage.budget.release_detached(detached)
+
+
 class BodyBuffer:
     """The first block of a body and its share of the memory budget."""
 
@@ -78,8 +105,6 @@ class BodyBuffer:
         self._writer: DataWriter | None = None
         """Set once the body is a stream. The writer then owns `_memory`."""
         self.has_ended = False
-        self._parts: list[Buffer] = []
-        self._detached = 0
 
     async def read(self, chunks: list[bytes]) -> bool:
         """Read the body, which begins with `chunks`, and return whether all of it is here.
@@ -117,27 +142,11 @@ class BodyBuffer:
             self._writer.take_over(self._memory, self._chunker.cut())
         return self._writer
 
-    def seal(self) -> None:
-        """Keep the memory of the complete body until `release`."""
-        self._parts = self._chunker.cut()
-        self._detached = self._memory.detach(self.size)
+    def seal(self) -> WholeBody:
+        """Return the complete body, which takes over the memory."""
+        detached = self._memory.detach(self.size)
         self._memory.close()
-
-    def hash(self) -> tuple[HashedBlock, dict[str, bytes]]:
-        """Return the sealed body as a block, encrypted if requested, and the body's digests.
-
-        Call it once, on any thread.
-        """
-        parts, self._parts = self._parts, []
-        digests = MultiDigest({MD5, *self.put.request.body.digests})
-        (block,) = hash_serially(digests, [PlainBlock(parts, 0, self.size)], self.put.cipher)
-        return block, digests.results()
-
-    def release(self) -> None:
-        """Return the memory of the sealed body to the budget. Further calls do nothing."""
-        detached, self._detached = self._detached, 0
-        if detached:
-            self.put.storage.budget.release_detached(detached)
+        return WholeBody(self.put, self._chunker.cut(), self.size, detached)
 
     async def abandon(self) -> None:
         """Give up a body that could not be read."""
@@ -147,8 +156,8 @@ class BodyBuffer:
             await asyncio.shield(self.put.storage.clean_up(self._writer))
 
 
-ShortPath = Callable[[BodyBuffer], Awaitable[ObjectVersion]]
-"""Seals, hashes, stores and releases a whole body, and commits its version."""
+ShortPath = Callable[[WholeBody], Awaitable[ObjectVersion]]
+"""Hashes, stores and releases a whole body, and commits its version."""
 
 
 async def put_in_blocks(
@@ -158,6 +167,14 @@ async def put_in_blocks(
 
     `short_path` returns the one that the present layout allows, if any.
     """
+    content, storage = put.request.content, put.storage
+    if (
+        content is not None
+        and (size := len(content)) <= storage.options.block_bytes
+        and (put_whole := short_path()) is not None
+        and storage.budget.try_detach(size)
+    ):
+        return await put_whole(WholeBody(put, [content], size, size))
     buffer = BodyBuffer(put)
     try:
         is_whole = await buffer.read(chunks)
@@ -165,7 +182,7 @@ async def put_in_blocks(
         await buffer.abandon()
         raise
     if is_whole and (put_whole := short_path()) is not None:
-        return await put_whole(buffer)
+        return await put_whole(buffer.seal())
     return await _put_stream(put, buffer.writer(), chunks, has_ended=buffer.has_ended)
 
 

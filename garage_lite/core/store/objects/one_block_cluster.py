@@ -37,7 +37,7 @@ from garage_lite.core.model.block_lists import BlockEntry
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import bucket_of
 from garage_lite.core.store.objects.hashing import LOOP_BYTES_MAX
-from garage_lite.core.store.objects.one_block import BodyBuffer
+from garage_lite.core.store.objects.one_block import WholeBody
 from garage_lite.core.store.objects.writer import DataWriter, Storage, WriteFunction
 from garage_lite.core.table.preconditions import Checks, Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
@@ -51,7 +51,7 @@ WAIT_SECONDS: Final = 0.1
 class _Request:
     """One PUT on its way through a batch."""
 
-    def __init__(self, body: BodyBuffer, writer: DataWriter) -> None:
+    def __init__(self, body: WholeBody, writer: DataWriter) -> None:
         loop = asyncio.get_running_loop()
         self.body = body
         self.writer = writer
@@ -85,10 +85,9 @@ class ClusterPuts:
         self._batches = TaskSet()
         self._versions = Batcher(self._write_versions)
 
-    async def put(self, body: BodyBuffer) -> ObjectVersion:
+    async def put(self, body: WholeBody) -> ObjectVersion:
         """Store a complete body and commit its version. Raises the errors of `Objects.put`."""
         put = body.put
-        body.seal()
         request = _Request(body, self._storage.data_writer(put.request.bucket.id, put.data))
         above = None
         if put.request.guard is None:

@@ -20,45 +20,44 @@ from garage_lite.core.model.block_lists import BlockEntry
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.store.objects.hashing import LOOP_BYTES_MAX
-from garage_lite.core.store.objects.one_block import BlockPut, BodyBuffer
+from garage_lite.core.store.objects.one_block import BlockPut, WholeBody
 from garage_lite.core.store.objects.writer import DataWriter, WriteFunction, block_rows
 from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.schema import Update
 
 
-async def put_locally(buffer: BodyBuffer) -> ObjectVersion:
+async def put_locally(body: WholeBody) -> ObjectVersion:
     """Store a complete body and commit its version. This must be the only node at the call."""
-    put, storage = buffer.put, buffer.put.storage
+    put, storage = body.put, body.put.storage
     context, layout = storage.blocks.store.files.context, storage.tables.layout
     locked, write = layout.begin_write(), None
-    buffer.seal()
     try:
-        if buffer.size <= LOOP_BYTES_MAX and context.io.compresses_quickly(buffer.size):
-            local, digests = _prepare(put, buffer)
+        if body.size <= LOOP_BYTES_MAX and context.io.compresses_quickly(body.size):
+            local, digests = _prepare(put, body)
         else:
-            local, digests = await context.compute(partial(_prepare, put, buffer))
-        local.affinity = context.choice.affinity(put.data, buffer.size, is_kept=False)
+            local, digests = await context.compute(partial(_prepare, put, body))
+        local.affinity = context.choice.affinity(put.data, body.size, is_kept=False)
         write = _Write(put, local)
-        version = put.verified_version(buffer.size, digests)
+        version = put.verified_version(body.size, digests)
         return await put.commit(version, write.commit, None, write.share)
     finally:
         try:
-            buffer.release()
+            body.release()
             if write is not None and (writer := write.uncommitted()) is not None:
                 await asyncio.shield(storage.clean_up(writer))
         finally:
             layout.end_write(locked)
 
 
-def _prepare(put: BlockPut, buffer: BodyBuffer) -> tuple[LocalPut, dict[str, bytes]]:
+def _prepare(put: BlockPut, body: WholeBody) -> tuple[LocalPut, dict[str, bytes]]:
     """Hash, encrypt and compress the body. Return its block and its digests. Blocks."""
     storage = put.storage
-    (block, parts), digests = buffer.hash()
+    (block, parts), digests = body.hash()
     compress = storage.options.compress and put.cipher is None
     stored = storage.blocks.store.files.context.io.prepare(parts, compress=compress)
     page = [BlockEntry(sum(map(len, parts)), block)]
-    rows = block_rows(put.request.bucket.id, put.data, page, buffer.size)
-    return LocalPut(block, stored, rows, None, buffer.release), digests
+    rows = block_rows(put.request.bucket.id, put.data, page, body.size)
+    return LocalPut(block, stored, rows, None, body.release), digests
 
 
 class _Write:

@@ -74,11 +74,9 @@ from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.notifications import EventQueues
 from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.core.store.objects.hashing import (
-    LOOP_BYTES_MAX,
     HashedBlock,
     PlainBlock,
     hash_batch,
-    hash_serially,
 )
 from garage_lite.core.store.objects.memory_budget import MemoryBudget, Reservation
 from garage_lite.core.store.objects.quotas import Quotas
@@ -557,8 +555,6 @@ class DataWriter:
     async def _hash(self, batch: list[PlainBlock]) -> list[NewBlock]:
         """Hash a batch after all earlier ones, and empty it. Raises the error of an earlier one."""
         storage = self._storage
-        if self._ended and self._offset <= LOOP_BYTES_MAX and not batch[0].offset:
-            return self._with_rows(batch, hash_serially(self._digests, batch, self._cipher))
         async with self._hashing:
             if self._failure is not None:
                 raise self._failure

@@ -15,7 +15,7 @@ from garage_lite.core.limits import (
     BLOCK_BYTES,
     DOCUMENT_FREE_BYTES,
     DOCUMENTS_BYTES_MAX,
-    INLINE_BYTES_MAX,
+    KIB,
     PUT_BYTES_MAX,
 )
 from garage_lite.core.model.objects import Checksum
@@ -26,6 +26,9 @@ from garage_lite.web.s3.protocol.errors import S3Error
 
 SILENCE_SECONDS_MAX: Final = 30
 """A client that sends nothing for this long gets RequestTimeout (AWS: 20 s)."""
+
+WHOLE_BYTES_MAX: Final = 32 * KIB
+"""A body that is taken at once is no larger than the read buffer that held it."""
 
 _documents: Final[dict[RequestBody, int]] = {}
 """The large bodies that this process is buffering, with the bytes charged to each."""
@@ -103,7 +106,7 @@ class RequestBody:
         Return None otherwise. Raises IncompleteBody.
         """
         size, stream = self.size, self._stream
-        if size is None or size > INLINE_BYTES_MAX or self._decoder or not stream.is_eof():
+        if size is None or size > WHOLE_BYTES_MAX or self._decoder or not stream.is_eof():
             return None
         try:
             content = stream.read_nowait()

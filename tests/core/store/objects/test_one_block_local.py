@@ -28,7 +28,8 @@ from garage_lite.core.errors import (
 from garage_lite.core.model.buckets import BucketState, Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, bucket_state_row, object_prefix
-from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, Bytes, World, pattern
@@ -243,3 +244,40 @@ async def test_a_batch_keeps_its_rows_on_a_node_that_joins_a_cluster(w, paused, 
     assert sent == [Table.OBJECT] * 3
     assert [await w.count(table) for table in (Table.PENDING, Table.BLOCK_LOCATION)] == [3, 3]
     await assert_nothing_held(w)
+
+
+@pytest.mark.parametrize("is_free", [True, False])
+async def test_content_that_has_arrived_whole_counts_against_the_budget(w, is_free):
+    other = w.budget.reservation(lambda: None)
+    await other.acquire(1 if is_free else w.budget.total, 0)
+    body = Bytes(b"")
+    body.size = len(A)
+    put = asyncio.create_task(w.objects.put(PutRequest(w.bucket, b"key", body, content=A)))
+    await asyncio.sleep(0)
+    assert (w.budget.detached, w.budget.waiter_count) == ((len(A), 0) if is_free else (0, 1))
+    other.close()
+    await put
+    assert await w.get(b"key") == A
+    await assert_nothing_held(w)
+
+
+@pytest.mark.tier("slow")
+async def test_a_hundred_stalled_bodies_of_one_block_stop_nobody(tmp_path):
+    resume = asyncio.Event()
+
+    class Stalled(Bytes):
+        async def read(self):
+            if self.asked == 1:
+                await resume.wait()
+            return await super().read()
+
+    async with World(tmp_path, budget=MemoryBudget(4 * BLOCK, reclaim_after_s=0.002)) as w:
+        contents = {b"%d" % number: pattern(900, number) for number in range(100)}
+        stalled = asyncio.gather(*(w.put(key, Stalled(each)) for key, each in contents.items()))
+        await until_async(lambda: w.budget.waiter_count, pause=0)
+        await put_all(w)
+        resume.set()
+        await stalled
+        assert {key: await w.get(key) for key in contents} == contents
+        assert not await w.count(Table.PENDING)
+        await assert_all_stored(w)

@@ -163,7 +163,7 @@ async def test_a_batch_is_hashed_as_it_is_stored(streams: int, encrypted: bool) 
 async def test_the_hashes_of_one_stream_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     barrier = threading.Barrier(3, timeout=30)
     monkeypatch.setattr(checksums, "_update", lambda *_: barrier.wait())
-    monkeypatch.setattr(hashing, "_hash_block", lambda *_: barrier.wait())
+    monkeypatch.setattr(hashing, "hash_block", lambda *_: barrier.wait())
     size = hashing.PARALLEL_BYTES_MIN
     await hash_batch(
         None, MultiDigest([MD5, "SHA256"]), [PlainBlock([bytes(size)], 0, size)], None, 1
