@@ -16,7 +16,8 @@ from garage_lite.core.store import notifications
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.settings import SharedSettings
 from tests.core.workers.expiration import Expiring, rule
-from tests.web.http.connections import signed
+from tests.sigv4 import UNSIGNED
+from tests.web.world import request_bytes
 
 MINIO = "arn:minio:sqs::hook:webhook"
 ALL = ("s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*")
@@ -102,8 +103,10 @@ async def test_objects_that_are_stored_together_keep_their_locks_keys_and_events
     }
     sent = []
     for key, headers in kinds.items():
-        wire = await w.wire()
-        sent.append((wire, signed(w, "PUT", f"/bucket/{key}", key.encode() * 99, **headers)))
+        path, body = f"/bucket/{key}", key.encode() * 99
+        head = w.signer().sign("PUT", path, "", UNSIGNED, headers)
+        head["content-length"] = str(len(body))
+        sent.append((await w.wire(), request_bytes("PUT", path, head, body)))
     await asyncio.gather(*(wire.send(request) for wire, request in sent))
     assert [(await wire.answer("PUT")).status for wire, _ in sent] == [200, 200, 200, 400]
     for wire, _ in sent:
