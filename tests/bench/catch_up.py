@@ -10,24 +10,25 @@ headers of TCP and IP, the new connections and a round of anti-entropy on each n
 from __future__ import annotations
 
 import argparse
-import asyncio
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from garage_lite.core.ids import BucketId
 from tests.bench.cluster_trouble import memory_of
-from tests.bench.filling import fill, scattered
+from tests.bench.filling import apart, fill, scattered
 from tests.bench.rebuild import has_rows
 from tests.bench.slow_cluster import BUCKET, make_bucket
 from tests.cluster.load import client_of
 from tests.cluster.machines import can_make_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
+from tests.waiting import until
 
 SECONDS_MAX = 600.0
 QUIET_SECONDS = 3.0
-QUIET_BYTES = 5000
-"""Heartbeats and leases stay below this in QUIET_SECONDS."""
+QUIET_BYTES = 16_000
+"""Heartbeats and leases, about 4 KB a second, stay below this in QUIET_SECONDS."""
 
 
 def sent_bytes(cluster: ProcessCluster) -> int:
@@ -48,14 +49,17 @@ def rows_exchanged(node: ClusterNode) -> int:
     return int(sync["freeform"][0].split()[0].replace(",", ""))
 
 
-def until_quiet(cluster: ProcessCluster) -> None:
-    """Wait until the nodes neither send nor compute. Asking them would add to the traffic."""
+def until_quiet(cluster: ProcessCluster) -> int:
+    """Wait until the nodes neither send nor compute, and return the bytes sent before that.
+
+    Asking them would add to the traffic.
+    """
     while True:
         sent, used = sent_bytes(cluster), sum(map(cpu_seconds, cluster.nodes))
         time.sleep(QUIET_SECONDS)
         is_idle = sum(map(cpu_seconds, cluster.nodes)) - used < 0.1
         if is_idle and sent_bytes(cluster) - sent < QUIET_BYTES:
-            return
+            return sent
 
 
 def prepare(cluster: ProcessCluster, objects: int) -> None:
@@ -65,12 +69,9 @@ def prepare(cluster: ProcessCluster, objects: int) -> None:
     bucket = BucketId(bytes.fromhex(found["id"]))
     for node in cluster.nodes:
         node.stop()
-
-    async def fill_all() -> None:
-        stores = (str(node.directory / "meta" / "metalog") for node in cluster.nodes)
-        await asyncio.gather(*(fill(store, bucket, objects, scattered) for store in stores))
-
-    asyncio.run(fill_all())
+    stores = [str(node.directory / "meta" / "metalog") for node in cluster.nodes]
+    with ThreadPoolExecutor(len(stores)) as pool:
+        list(pool.map(lambda store: apart(fill, store, bucket, objects, scattered), stores))
     start_together(cluster.nodes)
     cluster.until_connected()
     cluster.settle(SECONDS_MAX)
@@ -83,11 +84,11 @@ def measure(cluster: ProcessCluster, objects: int, missed: int) -> str:
     for number in range(objects, objects + missed):
         reply = client.call("PUT", BUCKET, scattered(number).decode(), body=b"x")
         assert reply.status == 200, reply
+    time.sleep(QUIET_SECONDS)
     sent, used = sent_bytes(cluster), [cpu_seconds(first), cpu_seconds(second), 0]
     behind.start()
-    cluster.until_connected()
-    until_quiet(cluster)
-    sent = sent_bytes(cluster) - sent
+    until(lambda: behind.connections() == 2, SECONDS_MAX, pause=1)
+    sent = until_quiet(cluster) - sent
     used = [cpu_seconds(node) - before for node, before in zip(cluster.nodes, used, strict=True)]
     assert all(map(has_rows, cluster.nodes))
     moved = sum(map(rows_exchanged, cluster.nodes))

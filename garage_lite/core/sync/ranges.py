@@ -103,7 +103,7 @@ class Step(Enum):
     LIST = auto()
     """Send the hashes of this node's rows, and receive the keys of the other rows."""
     PAGE = auto()
-    """Receive all keys and hashes page by page, because one side lacks most of the rows."""
+    """Receive all keys and hashes page by page, because one side lacks many of the rows."""
 
 
 def next_step(keys: KeyRange) -> Step:
@@ -114,6 +114,28 @@ def next_step(keys: KeyRange) -> Step:
         most_parts_differ = missing << _FANOUT_BITS >= keys.rows
         return Step.LIST if most_parts_differ or keys.bits <= 1 else Step.DIVIDE
     return Step.PAGE if 2 * missing >= keys.rows or keys.bits <= 1 else Step.DIVIDE
+
+
+def plan(ranges: Iterable[KeyRange]) -> list[tuple[Step, KeyRange]]:
+    """Return the next steps for ranges in ascending order.
+
+    Adjacent ranges are paged as one if a side lacks a quarter of their rows, which takes fewer
+    round trips.
+    """
+    runs: list[list[KeyRange]] = []
+    for keys in ranges:
+        if not runs or runs[-1][-1].up_to != keys.after:
+            runs.append([])
+        runs[-1].append(keys)
+    steps = []
+    for run in runs:
+        mine, theirs = sum(keys.mine for keys in run), sum(keys.theirs for keys in run)
+        whole = KeyRange(run[0].after, run[-1].up_to, mine, theirs)
+        if 4 * abs(mine - theirs) >= whole.rows > LISTED_ROWS_MAX:
+            steps.append((Step.PAGE, whole))
+        else:
+            steps += [(next_step(keys), keys) for keys in run]
+    return steps
 
 
 def division_bits(keys: KeyRange, indexed_bits: int) -> int:

@@ -25,6 +25,7 @@ from garage_lite.core.sync.ranges import (
     encode_bounds,
     encode_parts,
     next_step,
+    plan,
 )
 
 Rows = dict[bytes, int]
@@ -132,6 +133,20 @@ def test_bounds_survive_encoding(keys: set[bytes]) -> None:
     for some in (bounds, bounds[::2]):
         encoded = encode_bounds(KeyRange(*pair, 0, 0) for pair in some)
         assert list(decode_bounds(encoded)) == some
+
+
+def test_only_adjacent_ranges_that_lack_many_rows_are_paged_together() -> None:
+    ranges = [
+        KeyRange(b"a", b"b", 1000, 1500, 9),
+        KeyRange(b"b", b"c", 1000, 1500, 9),
+        KeyRange(b"d", b"e", 1000, 1500, 9),
+        KeyRange(b"f", b"g", 9000, 9001, 9),
+    ]
+    assert [(step, *keys[:2]) for step, keys in plan(ranges)] == [
+        (Step.PAGE, b"a", b"c"),
+        (Step.LIST, b"d", b"e"),
+        (Step.DIVIDE, b"f", b"g"),
+    ]
 
 
 @pytest.mark.parametrize(

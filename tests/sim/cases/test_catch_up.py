@@ -6,11 +6,10 @@ Bytes are those between all three nodes, and rows are those that anti-entropy re
 from __future__ import annotations
 
 import asyncio
-import itertools
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import pytest
@@ -100,7 +99,7 @@ def with_block(number: int) -> Rows:
 def one_version(number: int) -> Rows:
     (key, value), content = rows_of(VERSIONED.id, b"key", number)
     version = ObjectVersion.decode(timestamp_of(key), value)
-    return [(key, replace(version, null=False, supersedes=Supersedes.NONE).encode()), content]
+    return [(key, version._replace(null=False, supersedes=Supersedes.NONE).encode()), content]
 
 
 def k2v_item(number: int) -> Rows:
@@ -235,7 +234,8 @@ def test_each_kind_of_missed_write_costs_about_the_same_in_a_larger_bucket(
 ) -> None:
     small, large = (catch_up(meter, LOADS[name], stored, 10) for stored in (1000, 10_000))
     assert large.calls[RANGES]
-    assert large.bytes <= 2 * small.bytes
+    # Each further division sends the keys at both ends of a range.
+    assert large.bytes <= (3 if name == "long keys" else 2) * small.bytes
     assert large.rows <= 3 * small.rows + 2000
 
 
@@ -245,20 +245,23 @@ def test_nodes_of_level_3_compare_slots(meter: Meter) -> None:
 
 
 def test_a_round_in_a_busy_bucket_costs_only_the_writes_in_flight(meter: Meter) -> None:
+    chance = random.Random(1)
+
     async def write(node: Node) -> None:
-        for first in itertools.count(NEW, 5):
-            await asyncio.gather(*(put(node, scattered(first + n)) for n in range(5)))
+        while True:
+            await asyncio.sleep(chance.random() / 10)
+            await put(node, scattered(NEW + chance.randrange(NEW)))
 
     async def test(cluster: Cluster) -> None:
         await fill(cluster, 20_000, inline)
-        writing = asyncio.create_task(at(cluster, 0, write))
+        writing = asyncio.gather(*(at(cluster, n % 3, write) for n in range(6)))
         meter.start()
         await run_round(cluster)
         cost = meter.stop()
         writing.cancel()
         await asyncio.gather(writing, return_exceptions=True)
         assert cost.calls[RANGES] and not cost.calls[HASHES]
-        assert cost.bytes < 300_000 and cost.rows < 10_000
+        assert cost.bytes < 300_000 and cost.rows < 5000
 
     run_on(test)
 

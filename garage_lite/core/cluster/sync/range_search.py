@@ -34,7 +34,7 @@ from garage_lite.core.sync.ranges import (
     division_bits,
     encode_bounds,
     encode_parts,
-    next_step,
+    plan,
 )
 
 RANGES_MAX: Final = 256
@@ -165,7 +165,7 @@ class RangeSearch:
         self._their_bits = 0
         index = digests.index(shard)
         rows = 0 if index is None else index.rows
-        self._left = deque([_planned(KeyRange(START, END, rows, rows))])
+        self._left = deque(plan([KeyRange(START, END, rows, rows)]))
 
     async def next_page(self) -> Page | None:
         """Return more rows that may differ, or None at the end.
@@ -218,7 +218,7 @@ class RangeSearch:
                     page[1].update(zip(flat[::2], flat[1::2], strict=True))
                 case _:
                     raise _malformed()
-        left += [_planned(keys) for keys, _ in asked[len(answers) :]]
+        left += plan(keys for keys, _ in asked[len(answers) :])
         self._left.extendleft(reversed(left))
         return page
 
@@ -247,11 +247,7 @@ class RangeSearch:
         division = await self._local.divide(keys.after, keys.up_to, bits)
         if division is None:
             return [(Step.PAGE, keys)]
-        return [_planned(one) for one in division.differing(keys.after, decode_parts(parts))]
-
-
-def _planned(keys: KeyRange) -> tuple[Step, KeyRange]:
-    return next_step(keys), keys
+        return plan(division.differing(keys.after, decode_parts(parts)))
 
 
 def _malformed() -> InvalidArgument:

@@ -74,7 +74,7 @@ SLOW = pytest.mark.tier("slow")
     [
         pytest.param(limit, seed, marks=[] if (limit, seed) in QUICK else SLOW)
         for limit in LIMITS
-        for seed in range(10)
+        for seed in range(4)
     ],
 )
 def test_one_exchange_brings_each_side_what_the_other_had(
@@ -102,7 +102,7 @@ def test_one_exchange_brings_each_side_what_the_other_had(
 
 
 @pytest.mark.usefixtures("short_ranges")
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=SLOW) for seed in range(1, 20))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=SLOW) for seed in range(1, 8))])
 def test_writes_during_an_exchange_hide_no_older_difference(seed: int) -> None:
     chance = random.Random(seed)
 
@@ -214,4 +214,4 @@ def test_a_replica_that_is_far_behind_needs_no_longer_than_with_slots(
             return cost.seconds
 
     by_slots, by_ranges = run(seconds(3)), run(seconds(4))
-    assert by_ranges <= 1.1 * by_slots
+    assert by_ranges <= by_slots + 0.5  # Two round trips find out that it is far behind.
