@@ -104,6 +104,7 @@ REFUSED = {
     *("GetDynamicDns", "GetHttpsStatus", "ListClusterInvitations", "ListFriends"),
     *("PreviewBucketPurge", "auto-update status", "block info 1", "domain status"),
     *("dynamic-dns status", "friend list"),
+    "/api/search",  # It reads the files of each bucket, and stops at a time limit.
 }
 """What fails here, because it needs a service, an appliance or an entry that the test lacks."""
 
