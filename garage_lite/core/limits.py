@@ -104,9 +104,10 @@ REPLICA_STAGED_BYTES: Final = 2 * UPLOAD_STAGED_BYTES
 REPLICA_STAGED_BLOCKS: Final = 64
 """What a replica stages for all uploads together before it syncs without being asked."""
 SHARED_PUTS_MAX: Final = 32
-SHARED_PUT_BYTES_MAX: Final = MIB
+SHARED_PUT_BYTES_MAX: Final = 3 * MIB // 2
 """The objects of one block that share a message to a replica. They count in `MEMORY_BODY_BUFFERS`
-or `MEMORY_STRAGGLERS` at the coordinator, and in `MEMORY_BLOCKS_IN` at the replica."""
+or `MEMORY_STRAGGLERS` at the coordinator, and in `MEMORY_BLOCKS_IN` at the replica. Each of the
+last two holds two messages."""
 BLOCK_DELETE_DELAY_MS: Final = 600_000
 PENDING_LEASE_MS: Final = 24 * 3_600_000
 STORAGE_LIMIT_BYTES_MIN: Final = 2_000_000

@@ -40,6 +40,13 @@ def content(number, size=8000):
     return random.Random(number).randbytes(size)
 
 
+class WronglySigned(Bytes):
+    """A body that raises an error of its front end, which is no GarageLiteError."""
+
+    def finish(self, size, digests):
+        raise PermissionError
+
+
 def start(cluster, number, body=None, by=0, bucket=BUCKET, **options):
     body = body or Bytes(content(number), 8000)
     request = PutRequest(bucket, b"%d" % number, body, **options)
@@ -81,18 +88,19 @@ def rows_of(node, table):
     return raw_rows(node.running, bytes([table]), bytes([table + 1]))
 
 
-def test_concurrent_puts_take_two_messages_and_one_of_them_fails_alone():
+def test_concurrent_puts_take_two_messages_and_those_with_bad_bodies_fail_alone():
     async def test(cluster):
         await start(cluster, 9)
         await asyncio.sleep(0.1)
         calls, syncs = count_calls(cluster), count_syncs(cluster)
         puts = [start(cluster, number) for number in range(7)]
         puts.append(start(cluster, 7, Bytes(content(7), 8000, expected={"MD5": bytes(16)})))
-        assert await outcomes(puts) == [None] * 7 + [BadDigest]
+        puts.append(start(cluster, 8, WronglySigned(content(8), 8000)))
+        assert await outcomes(puts) == [None] * 7 + [BadDigest, PermissionError]
         await asyncio.sleep(0.1)
         assert calls == {PUT_MANY: 2, WRITE: 2}
         assert count_syncs(cluster) - syncs <= 9
-        assert copies(cluster, range(8)) == [3] * 7 + [0]
+        assert copies(cluster, range(9)) == [3] * 7 + [0, 0]
         assert len(rows_of(cluster.nodes[0], Table.PENDING)) == 8
         assert [await read(cluster, number) for number in range(7)] == list(map(content, range(7)))
         assert (budget := cluster.nodes[0].running.storage.budget).free == budget.total
@@ -100,7 +108,7 @@ def test_concurrent_puts_take_two_messages_and_one_of_them_fails_alone():
     run(test)
 
 
-@medium
+@slow
 def test_clients_that_are_not_in_step_share_their_batches():
     async def test(cluster):
         async def client(first):
@@ -117,10 +125,14 @@ def test_clients_that_are_not_in_step_share_their_batches():
 
 
 @pytest.mark.parametrize(
-    ("size", "clients"),
-    [pytest.param(8000, 24, marks=medium), pytest.param(60_000, 8, marks=slow)],
+    ("size", "clients", "pause"),
+    [
+        pytest.param(8000, 24, 0.007, marks=medium),
+        pytest.param(8000, 40, 0, marks=slow),
+        pytest.param(200_000, 8, 0.007, marks=slow),
+        pytest.param(200_000, 8, 0, marks=slow),
+    ],
 )
-@pytest.mark.parametrize("pause", [0, 0.007])
 def test_no_request_waits_a_distant_round_trip_for_another(size, clients, pause):
     async def test(cluster):
         async def seconds(number):
@@ -129,6 +141,7 @@ def test_no_request_waits_a_distant_round_trip_for_another(size, clients, pause)
             await start(cluster, number, Bytes(content(number, size), size))
             return cluster.loop.time() - begun
 
+        cluster.network.link_conditions.buffer_bytes = 4 << 20
         assert max(await asyncio.gather(*map(seconds, range(clients)))) <= 2.1 * ROUND_TRIP
 
     run_on(test)
@@ -264,7 +277,9 @@ def test_requests_that_fail_or_disconnect_leave_nothing(how):
             references = map(BlockRef.decode, rows_of(node, Table.BLOCK_REF).values())
             assert sum(not each.deleted for each in references) == len(kept)
             storage = node.running.storage
-            assert storage.budget.free == storage.budget.total and not storage.tables.layout._writing
+            assert (
+                storage.budget.free == storage.budget.total and not storage.tables.layout._writing
+            )
 
     async def fence(cluster, number):
         node = cluster.nodes[0]

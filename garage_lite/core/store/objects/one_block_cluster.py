@@ -171,8 +171,9 @@ class ClusterPuts:
                 continue
             try:
                 version = request.body.put.verified_version(request.body.size, digests)
-            except Exception as error:
-                request.sent.set_exception(error)
+            except Exception as error:  # Each front end has its own classes.
+                # The traceback would keep all blocks of the batch in a reference cycle.
+                request.sent.set_exception(error.with_traceback(None))
             else:
                 puts.append(self._shared_put(request, entry, stored))
                 request.sent.set_result(version)

@@ -6,9 +6,9 @@
     single node  append blocks -> every 16 MiB: sync, and one record with their rows
                                -> sync, and the final write with the rows of the remaining blocks
 
-In a cluster, a stream of one block sends its pending row with that block, and a copy sends it with
-its first block references. Over a high-latency link, the final write is pipelined behind the last
-blocks (see `core/cluster/block/pipelined_commit.py`).
+In a cluster, a stream of one block, such as a last part, sends its pending row with that block, and
+a copy sends it with its first block references. Over a high-latency link, the final write is
+pipelined behind the last blocks (see `core/cluster/block/pipelined_commit.py`).
 
 A single node stages its blocks (see `core/cluster/block/staging.py`). The pending row is part of
 the first record before the final write. A short stream has no such record, so it costs one sync of
