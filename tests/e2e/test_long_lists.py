@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
@@ -96,6 +97,21 @@ def test_a_layout_can_be_applied_while_the_statistics_hang(page, node):
     expect(page.get_by_role("button", name="Apply these changes")).to_be_visible()
 
 
+def test_a_list_is_read_from_several_responses(page, node):
+    ids = [f"GK{number:024}" for number in range(4500)]
+    keys = [{"accessKeyId": each, "name": each[-4:], "buckets": []} for each in ids]
+
+    def respond(route: Route) -> None:
+        query = dict(parse_qsl(urlsplit(route.request.url).query))
+        start = ids.index(query.get("offset", ids[0]))
+        route.fulfill(json=keys[start : start + int(query["limit"])])
+
+    page.route("**/v2/ListKeysInfo?*", respond)
+    page.goto(f"{node.url}/#/keys")
+    page.get_by_label("Filter 4,500 entries").fill("4499")
+    expect(page.locator("tbody a")).to_have_text(["4499"])
+
+
 def test_every_bucket_is_listed_and_searched(page, node, last):
     client, at = Client(node), f"/api/objects/{last.bucket_id}/content"
     client.call("PUT", at, b"x", key="letters/will.txt")
@@ -109,7 +125,7 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("100 of 1,001 shown")).to_be_visible()
-    assert len(sent) <= 4, sent
+    assert len(sent) <= 3, sent
     check_fits(page)
     for _ in range(10):
         page.locator("button", has_text="Show more").click()

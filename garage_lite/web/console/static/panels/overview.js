@@ -47,6 +47,9 @@ export function Panel() {
   const result = useQuery(fetchHealth, [], 5);
   const statistics = useQuery(fetchStatistics, [], 5);
   const activity = useQuery(fetchActivity, [], 5);
+  const update = useQuery(() => onNode("self", "GetUpdateStatus"), [], 60);
+  const backups = useQuery(fetchStatus, [], 5);
+  const kit = useQuery(kitState, []);
   // A node can be up but unable to serve reads, for example during recovery. The failed request is
   // better evidence than the reported health.
   const failsReads = statistics.data === null;
@@ -57,26 +60,23 @@ export function Panel() {
     <${QueryResult} result=${result}>${({ health, nodes, current }) => html`
       <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads }, current, nodes)}>
         <${Problems} problems=${current.troubles} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
-      <${NewVersion} />
+      <${NewVersion} data=${update.data} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
-      ${nodes.every(({ isUp }) => isUp) && html`<${Protection} isCluster=${nodes.length > 1} />`}
+      ${nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} kit=${kit.data} isCluster=${nodes.length > 1} />`}
       ${!failsReads && part(statistics, (data) => html`<div class="grid"><${Capacity} statistics=${data} nodes=${nodes} /><${Contents} ...${data} /></div>`)}
       <${Nodes} nodes=${nodes} />
       ${part(activity, ({ workers, events }) => html`${workers.length > 0 && html`<${Workers} workers=${workers} />`}<${Events} events=${events} />`)}`}<//>
     <${Traffic} />`;
 }
 
-function NewVersion() {
-  const { data } = useQuery(() => onNode("self", "GetUpdateStatus"), [], 60);
+function NewVersion({ data }) {
   const link = html`<a class="button small" href=${to("settings", "system")}>${t("shell.settings")}</a>`;
   return data?.available && !data.failed && html`<${Notice} action=${link}>${t("alert.update_available.text", data.available)}<//>`;
 }
 
 /** The backups, and a reminder of the recovery kit. A single node's backup holds all that a kit does. */
-function Protection({ isCluster }) {
-  const { data: status } = useQuery(fetchStatus, [], 5);
-  const { data: kit } = useQuery(kitState, []);
+function Protection({ status, kit, isCluster }) {
   const needsKit = kit && kit !== "current" && (isCluster || (status && !status.lastGood));
   const link = html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`;
   return html`<${BackupSummary} status=${status} isCluster=${isCluster} />

@@ -5,7 +5,8 @@ import { html, useMemo, useRef, useState } from "../view.js";
 import { Field } from "./dialog.js";
 import { Icon } from "./icon.js";
 
-const REQUEST_ITEMS = 1000;
+/** Bounds the node's memory for a response. Each request costs up to two round trips between nodes. */
+const REQUEST_ITEMS = 2000;
 const PAGE_ITEMS = 100;
 /** A list with more items than this gets a filter. */
 const UNFILTERED_MAX = 20;
