@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, auto
-from os.path import commonprefix
 from struct import Struct
 from typing import Any, Final, NamedTuple
 
@@ -169,10 +168,17 @@ def encode_bounds(ranges: Iterable[KeyRange]) -> list[int | bytes]:
     previous = START
     for keys in ranges:
         for key in (keys.after, keys.up_to):
-            shared = len(commonprefix([previous, key]))
+            shared = _shared_bytes(previous, key)
             encoded += shared, key[shared:]
             previous = key
     return encoded
+
+
+def _shared_bytes(one: bytes, other: bytes) -> int:
+    """Return the length of the common prefix."""
+    length = min(len(one), len(other))
+    different = int.from_bytes(one[:length]) ^ int.from_bytes(other[:length])
+    return length - (different.bit_length() + 7) // 8
 
 
 def decode_bounds(encoded: Sequence[Any]) -> Iterator[tuple[bytes, bytes]]:
