@@ -484,13 +484,18 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     for key in with_blocks:
         if not _try_mark_done(batch, bucket, key):
             return False
+    _count_objects(batch, bucket, objects, total_bytes)
+    return True
+
+
+def _count_objects(batch: WriteBatch, bucket: BucketId, objects: int, total_bytes: int) -> None:
+    """Set the counter rows, which also reflect the batch's pending rows."""
     if batch.counters:
         batch.count(bucket, Counters(objects, total_bytes))
         _set_counters(batch)
     elif objects or total_bytes:
         row = counter_row(bucket)
         batch.rows[row] = add_to_encoded(batch.view.get(row), (objects, total_bytes))
-    return True
 
 
 def _try_new_data_row(batch: WriteBatch, key: bytes, value: bytes) -> bool:
