@@ -18,11 +18,13 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import itertools
 import os
 import shlex
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -86,6 +88,7 @@ def running(
             node = ProgramNode(directory / str(number), home.machine, 3, secret="5e" * 32)
             node.program = asked.program
             nodes.append(node)
+            home.use_congestion_control(asked.congestion)
             if not round_trip_ms:
                 home.serve_peers(node)
                 continue
@@ -105,9 +108,8 @@ def set_up(cluster: ProcessCluster) -> None:
     """Like `ProcessCluster.start`, which waits by means that only Garage Lite has."""
     nodes = first, *_ = cluster.nodes
     start_together(nodes)
-    for number, node in enumerate(nodes):
-        for peer in nodes[number + 1 :]:
-            node.connect_to(peer)
+    for node, peer in itertools.combinations(nodes, 2):
+        cluster.until(partial(connects, node, peer))
     cluster.until_connected()
     first.apply_layout(1, *(node.role(f"home{number}") for number, node in enumerate(nodes)))
     cluster.until(lambda: all(node.asked("GetClusterLayout")["version"] for node in nodes))
@@ -116,6 +118,12 @@ def set_up(cluster: ProcessCluster) -> None:
     with contextlib.closing(client_of(first, cluster.key)) as client:
         reply = client.call("PUT", BUCKET)
     assert reply.status == 200, reply
+
+
+def connects(node: ClusterNode, peer: ClusterNode) -> bool:
+    """Try to connect two nodes. That fails until the peer's proxy listens."""
+    (result,) = node.asked("ConnectClusterNodes", [f"{peer.id()}@{peer.settings['public']}"])
+    return result["success"]
 
 
 def sent_when_quiet(homes: Sequence[Home]) -> list[int]:
@@ -164,6 +172,7 @@ def main() -> None:
     )
     parser.add_argument("--program", type=shlex.split, default=PROGRAM)
     parser.add_argument("--mbps", type=float, default=10, help="of each uplink")
+    parser.add_argument("--congestion", default="cubic", help="TCP's congestion control")
     parser.add_argument("--round-trips-ms", type=float, nargs="+", default=[0, 200])
     parser.add_argument("--megabytes", type=int, default=32, help="of each load")
     parser.add_argument("--loads", nargs="+", choices=loads(0), default=list(loads(0)))

@@ -36,6 +36,12 @@ class Home:
         bucket = ("tbf", "rate", f"{mbps}mbit", "burst", "32k", "latency", f"{QUEUE_MS}ms")
         self._tc("qdisc", "replace", "dev", "eth0", "root", *bucket)
 
+    def use_congestion_control(self, name: str) -> None:
+        """Make later connections to the other homes use this algorithm of TCP."""
+        network = f"{self.public_host.rpartition('.')[0]}.0/24"
+        route = ("route", "replace", network, "dev", "eth0", "congctl", name)
+        subprocess.run([*self.machine.prefix, "ip", *route], check=True)
+
     def sent_bytes(self) -> int:
         """Return the bytes that have left by the uplink, with their packet headers."""
         (queue,) = json.loads(self._tc("-s", "-j", "qdisc", "show", "dev", "eth0"))
