@@ -45,10 +45,10 @@ class TreeNode(ClusterNode):
     extra_settings = ""
     """Top-level lines to add to the configuration file."""
 
-    def __init__(self, directory, copies=3):
+    def __init__(self, directory, copies=3, machine=LOOPBACK):
         directory.mkdir(exist_ok=True)
         self.k2v_port, self.web_port = free_ports(2)
-        super().__init__(directory, LOOPBACK, copies, secret=RPC_SECRET)
+        super().__init__(directory, machine, copies, secret=RPC_SECRET)
 
     def configure(self, **changes):
         super().configure(**changes)
@@ -66,7 +66,7 @@ class TreeNode(ClusterNode):
         return Path(paths[-1]).parent
 
     def _command(self):
-        return [*program(self.tree, self.preamble), "-c", str(self.config)]
+        return [*self.machine.prefix, *program(self.tree, self.preamble), "-c", str(self.config)]
 
 
 class WizardNode(Appliance):

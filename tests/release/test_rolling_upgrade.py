@@ -263,7 +263,8 @@ def check_batches(cluster, new, old, down):
     """Batches reach their quorum with one old and one new node. `down` is left stopped."""
     load = Load(cluster)
     down.stop()
-    uploads = [(node, size) for node in (new, old) for size in (8000, 3 * MIB, 18 * MIB)]
+    sizes = (8000, 200_000, 3 * MIB, 18 * MIB)
+    uploads = [(node, size) for node in (new, old) for size in sizes]
 
     def write_and_read(upload):
         node, size = upload
