@@ -109,12 +109,13 @@ def test_concurrent_puts_take_two_messages_and_those_with_bad_bodies_fail_alone(
 
 
 @slow
-def test_clients_that_are_not_in_step_share_their_batches():
+@pytest.mark.parametrize("size", [8000, 200_000])
+def test_clients_that_are_not_in_step_share_their_batches(size):
     async def test(cluster):
         async def client(first):
             await asyncio.sleep(first * 0.0013)
             for number in range(first, 48, 8):
-                await start(cluster, number)
+                await start(cluster, number, Bytes(content(number, size), size))
                 await asyncio.sleep(random.Random(number).random() / 1000)
 
         calls = count_calls(cluster)
