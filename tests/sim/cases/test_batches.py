@@ -20,7 +20,7 @@ from tests.core.blocks_on_disk import named
 from tests.core.store.world import Bytes
 from tests.sim.cases.multipart import begun, complete, part
 from tests.sim.cases.scripted import ABSENT, BUCKET, at, get, put, run_on
-from tests.sim.harness.blocks import index_errors, stored_blocks
+from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward
@@ -71,10 +71,6 @@ def counts(cluster):
 def fewest_copies(nodes):
     copies = Counter(block for node in nodes for block in stored_blocks(node))
     return min(copies[named(block).hex()] for block in BLOCKS)
-
-
-def fail_packs(node, failing, error):
-    node.files.fail_if(lambda call, path: error if call == failing and ".pack" in path else 0)
 
 
 def ignore_tickets(patching, services=None):

@@ -23,8 +23,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from tests.core.blocks_on_disk import named
 from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import ABSENT, BUCKET, ROUND_TRIP, VERSIONED, at, run_on
-from tests.sim.cases.test_batches import fail_packs
-from tests.sim.harness.blocks import index_errors, stored_blocks
+from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward
 

@@ -94,6 +94,10 @@ def rot(node, extent: Extent, chance: random.Random) -> None:
     node.files.rot(extent.path, extent.start + chance.randrange(extent.length))
 
 
+def fail_packs(node, failing, error):
+    node.files.fail_if(lambda call, path: error if call == failing and ".pack" in path else 0)
+
+
 def index_errors(metadata, files) -> list[str]:
     """Check that the two index tables agree, and that each row names a record on the disk."""
     by_block = {

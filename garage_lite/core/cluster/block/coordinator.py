@@ -29,7 +29,13 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.pipelined_commit import PipelinedCommit
 from garage_lite.core.cluster.block.read_leases import ReadLeases
 from garage_lite.core.cluster.block.sender import BlockSender, StagedPut
-from garage_lite.core.cluster.block.service import EXPECT, FETCH, BlockService, ReferenceRow
+from garage_lite.core.cluster.block.service import (
+    EXPECT,
+    FETCH,
+    PUT_MANY,
+    BlockService,
+    ReferenceRow,
+)
 from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, retry_on_new_layout
@@ -58,6 +64,7 @@ if TYPE_CHECKING:
     from garage_lite.core.cluster.block.backlog import ForwardBacklog
     from garage_lite.core.cluster.block.local_batches import LocalBatches
     from garage_lite.core.cluster.block.shared_sender import SharedSender
+    from garage_lite.core.cluster.block.shared_service import SharedService
 
 log = logging.getLogger(__name__)
 
@@ -98,6 +105,7 @@ class BlockCoordinator:
         """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
         self.service.serve(cluster.endpoints)
+        cluster.endpoints.serve(PUT_MANY, lambda request: self._shared_service.on_put(request))
         self.sender = BlockSender(cluster, layout, self.service, self.throttle, supports)
         self.fetcher = BlockFetcher(cluster, layout, store, self.throttle)
         BulkService(store, self.service, self.throttle).serve(cluster.endpoints)
@@ -164,11 +172,17 @@ class BlockCoordinator:
             return False
         return self._supports(Feature.SHARED_PUTS)
 
+    @cached_property
+    def _shared_service(self) -> SharedService:
+        from garage_lite.core.cluster.block.shared_service import SharedService
+
+        return SharedService(self.store, self._layout, self.service)
+
     def shared_sender(self) -> SharedSender:
-        """Return a sender of such messages. A single node never loads its module."""
+        """Return a sender of such messages. A single node loads neither side's module."""
         from garage_lite.core.cluster.block.shared_sender import SharedSender
 
-        parts = self._cluster, self._layout, self.store, self.service, self.sender
+        parts = self._cluster, self._layout, self.store, self._shared_service, self.sender
         return SharedSender(*parts, self.pipelined_commit.is_distant, self.put_stored)
 
     async def put_staged(self, put: StagedPut, parts: Sequence[Buffer], *, compress: bool) -> None:

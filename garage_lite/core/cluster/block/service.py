@@ -44,7 +44,6 @@ from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextlib import AsyncExitStack
 from enum import IntEnum
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
@@ -86,7 +85,6 @@ from garage_lite.core.table.schema import Update
 
 if TYPE_CHECKING:
     from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
-    from garage_lite.core.cluster.block.shared_service import SharedService
 
 log = logging.getLogger(__name__)
 
@@ -179,7 +177,6 @@ class BlockService:
 
     def serve(self, endpoints: Endpoints) -> None:
         endpoints.serve(PUT, self._on_put)
-        endpoints.serve(PUT_MANY, lambda request: self.shared.on_put(request))
         endpoints.serve(COMMIT, self._on_commit)
         endpoints.serve(REFER, self._on_refer)
         endpoints.serve(GET, self._on_get)
@@ -204,13 +201,6 @@ class BlockService:
 
             self._batches = ReplicaBatches(self._store, self._layout, self._announce_stored)
         return self._batches
-
-    @cached_property
-    def shared(self) -> SharedService:
-        """The service for objects of one block. A single node never loads its module."""
-        from garage_lite.core.cluster.block.shared_service import SharedService
-
-        return SharedService(self._store, self._layout, self)
 
     def is_disk_slow(self) -> bool:
         """Return whether a block would have to wait, because every disk that takes it is slow."""

@@ -32,11 +32,10 @@ from garage_lite.core.cluster.block.sender import (
 )
 from garage_lite.core.cluster.block.service import (
     PUT_MANY,
-    BlockService,
     ReferenceRow,
     split_into_pieces,
 )
-from garage_lite.core.cluster.block.shared_service import Answer, Item
+from garage_lite.core.cluster.block.shared_service import Answer, Item, SharedService
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumRound
 from garage_lite.core.disk.block.jobs import WATCH_SECONDS
@@ -168,7 +167,7 @@ class SharedSender:
         cluster: Cluster,
         layout: ClusterLayout,
         store: BlockStore,
-        service: BlockService,
+        service: SharedService,
         sender: BlockSender,
         is_distant: Callable[[NodeId], bool],
         put_alone: PutAlone,
@@ -293,7 +292,7 @@ class SharedSender:
             # Unlike the write, this wait can be cancelled. The disk's threads set no event.
             while buffers and self._service.is_disk_slow():  # noqa: ASYNC110
                 await asyncio.sleep(WATCH_SECONDS)
-            return await self._service.shared.keep(items, verify=False)
+            return await self._service.keep(items, verify=False)
         content = StoredBlock(False, buffers)
         size, window = content.size, self._sender.window(node)
         is_streamed = size > IN_REQUEST_BYTES_MAX

@@ -91,6 +91,7 @@ class SharedService:
         self._store = store
         self._layout = layout
         self._service = service
+        self.is_disk_slow = service.is_disk_slow
 
     async def keep(self, items: Sequence[Item], *, verify: bool) -> list[Answer]:
         """Store the items durably, and answer each."""

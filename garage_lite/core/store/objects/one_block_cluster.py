@@ -246,11 +246,11 @@ class ClusterPuts:
         self, key: tuple[BucketId, Checks], writes: list[Sequence[Update]]
     ) -> bool:
         """Make several writes as one, and return whether that worked."""
-        tables = self._storage.tables
+        tables, (_, checks) = self._storage.tables, key
         if len(writes) == 1 or tables.single_node:
             return False
         try:
-            await tables.write([row for rows in writes for row in rows], checks=key[1])
+            await tables.write([row for rows in writes for row in rows], checks=checks)
         except GarageLiteError as error:
             if may_concern_one_row(error):
                 return False
