@@ -244,18 +244,8 @@ async def running_node(
         store = _block_store(replica, tables, block_files, clock, layout, recovering, tracker)
         blocks = BlockCoordinator(store, cluster, layout, features.supports)
         stop.push_async_callback(blocks.close)
-        sync = AntiEntropy.make(
-            metadata,
-            tables,
-            state,
-            layout,
-            cluster,
-            recovering,
-            blocks.throttle,
-            clock,
-            entropy,
-            features.level_of,
-        )
+        parts = metadata, tables, state, layout, cluster, recovering, blocks.throttle
+        sync = AntiEntropy.make(*parts, clock, entropy, features.level_of)
         stop.push_async_callback(sync.stop)
         yield await _start_services(
             stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, marks
