@@ -7,7 +7,8 @@
 An expected block is queued for resync in the record of its references, and that entry names its
 source. The backlog therefore survives a restart, and an older release fetches it like any missing
 block. The resync workers pass over a block while it is in the backlog. Afterwards they remove its
-entry, or fetch it from any node if that has failed here.
+entry, or fetch it from any node if that has failed here. Until they have tried, such a block still
+counts towards the bound of the backlog.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -24,6 +24,7 @@ from garage_lite.core.cluster.block.fetcher import BlockFetcher
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.service import (
+    HAS,
     STORED_BYTES_MAX,
     BlockService,
     Expectation,
@@ -37,7 +38,7 @@ from garage_lite.core.errors import DiskFull, DiskUnavailable, InvalidArgument, 
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.limits import FORWARD_BACKLOG_BLOCKS, FORWARD_BACKLOG_BYTES, MEMORY_FORWARDED
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
-from garage_lite.core.net.rpc.session import LinkLost, RpcRequest
+from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, RpcRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet, wait_for_event
 
@@ -50,6 +51,8 @@ RECONNECT_SECONDS: Final = 10.0
 FETCH_SECONDS: Final = 120.0
 """Maximum time in the backlog once the source has the block."""
 POLL_SECONDS: Final = 1.0
+ASK_SECONDS: Final = 3.0
+"""The interval at which the source is asked for a block that the coordinator has not reported."""
 FETCHES_MAX: Final = 16
 
 
@@ -82,15 +85,16 @@ class ForwardBacklog:
         self._fetcher = fetcher
         self._on_failure = on_failure
         self._entries: dict[BlockHash, _Entry] = {}
+        self._left: dict[BlockHash, int] = {}
+        """The sizes of the blocks that were left to the resync queue."""
         self._fetches = asyncio.Semaphore(FETCHES_MAX)
         self._memory = ByteSemaphore(MEMORY_FORWARDED)
         self._tasks = TaskSet()
 
     def resume(self, block: BlockHash, source: NodeId, size: int) -> None:
         """Fetch a block that an earlier run expected."""
-        if self._has_room(size):
+        if block not in self._entries and self._has_room(size):
             self._add(block, source, size).is_ready.set()
-            self._tasks.spawn(self._follow(block, source))
 
     async def on_expect(self, request: RpcRequest) -> list[int]:
         match request.payload:
@@ -106,17 +110,12 @@ class ForwardBacklog:
                 references = read_references(list(sent), read_block(block))
                 rows = read_companion_rows(companions)
                 self._layout.refuse_stale(request.peer, version)
-                answer = await self._expect(request.peer, NodeId(source), size, references, rows)
+                answer = await self._expect(NodeId(source), size, references, rows)
                 return [int(answer), sum(self._service.expected.values())]
         raise InvalidArgument("a peer sent a malformed block message")
 
     async def _expect(
-        self,
-        coordinator: NodeId,
-        source: NodeId,
-        size: int,
-        references: Sequence[ReferenceRow],
-        rows: Sequence[Update],
+        self, source: NodeId, size: int, references: Sequence[ReferenceRow], rows: Sequence[Update]
     ) -> Expectation:
         """Durably store the references to one block, and `rows`. Raises DiskFull, StorageFailed."""
         block, answer = references[0].block, Expectation.ACCEPTED
@@ -124,23 +123,28 @@ class ForwardBacklog:
             await self._store.files.check_room(size)
         except (DiskFull, DiskUnavailable):
             answer = Expectation.NO_ROOM
-        if answer is Expectation.ACCEPTED and not (block in self._entries or self._has_room(size)):
-            answer = Expectation.BACKLOG_FULL
+        may_fetch = self._cluster.is_up(source) and (block in self._entries or self._has_room(size))
+        if answer is Expectation.ACCEPTED and not may_fetch:
+            answer = Expectation.REFUSED
         fetch_rows = None
         if answer is Expectation.ACCEPTED:
             if block not in self._entries:
                 self._add(block, source, size)
-                self._tasks.spawn(self._follow(block, coordinator))
             fetch_rows = forwarded_rows(block, source, size)
         try:
             found = await self._service.add_references(references, rows, fetch_rows=fetch_rows)
         except BaseException:
             self._wake(block)
             raise
-        if all(found):
-            self._wake(block)
-            return Expectation.PRESENT
-        return answer
+        if not all(found):
+            return answer
+        self._wake(block)
+        # As in a put, an earlier copy counts only once it has been verified.
+        async with self._service.incoming.hold(size):
+            if await self._store.is_readable(block):
+                return Expectation.PRESENT
+        await self._store.queue_if_missing(block)
+        return Expectation.REFUSED
 
     async def on_fetch(self, request: RpcRequest) -> bool | None:
         match request.payload:
@@ -162,13 +166,18 @@ class ForwardBacklog:
         await self._tasks.cancel()
 
     def _has_room(self, size: int) -> bool:
-        expected = self._service.expected
-        fits = sum(expected.values()) + size <= FORWARD_BACKLOG_BYTES
-        return not expected or (fits and len(expected) < FORWARD_BACKLOG_BLOCKS)
+        for block in list(self._left):
+            entry = self._store.entry(block)
+            if entry is None or entry.due_us:
+                del self._left[block]
+        sizes = {**self._left, **self._service.expected}.values()
+        fits = sum(sizes) + size <= FORWARD_BACKLOG_BYTES
+        return not sizes or (fits and len(sizes) < FORWARD_BACKLOG_BLOCKS)
 
     def _add(self, block: BlockHash, source: NodeId, size: int) -> _Entry:
         self._service.expected[block] = size
         entry = self._entries[block] = _Entry(source)
+        self._tasks.spawn(self._follow(block, entry))
         return entry
 
     def _wake(self, block: BlockHash) -> _Entry | None:
@@ -177,21 +186,32 @@ class ForwardBacklog:
             entry.is_ready.set()
         return entry
 
-    async def _follow(self, block: BlockHash, coordinator: NodeId) -> None:
-        entry = self._entries[block]
+    async def _follow(self, block: BlockHash, entry: _Entry) -> None:
         try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(ARRIVAL_SECONDS):
-                    while self._cluster.is_up(coordinator) and not entry.is_ready.is_set():
-                        await wait_for_event(entry.is_ready, POLL_SECONDS)
+            await self._wait_for_arrival(block, entry)
             async with asyncio.timeout(FETCH_SECONDS):
                 await self._fetch_when_connected(block, entry)
         except (NodeError, TimeoutError) as error:
             log.info("block %s is left to resync: %r", block.hex(), error)
+            self._left[block] = self._service.expected[block]
             self._on_failure()
         finally:
             del self._entries[block], self._service.expected[block]
             entry.ended.set()
+
+    async def _wait_for_arrival(self, block: BlockHash, entry: _Entry) -> None:
+        """Wait until the source has the block or is gone. The coordinator's word may be lost."""
+        time = asyncio.get_running_loop().time
+        until = time() + ARRIVAL_SECONDS
+        while not await wait_for_event(entry.is_ready, ASK_SECONDS) and time() < until:
+            try:
+                reply = await self._cluster.call(entry.source, HAS, [block], timeout=ASK_SECONDS)
+            except CallTimedOut:
+                continue
+            except (NotConnected, LinkLost):
+                return
+            if reply.payload != [False]:
+                return
 
     async def _fetch_when_connected(self, block: BlockHash, entry: _Entry) -> None:
         time = asyncio.get_running_loop().time

@@ -7,6 +7,9 @@ block, such as an older version, has acknowledged it in its response to the put.
 A replica is asked once all of its puts have ended. A distant one is also asked in advance, and
 answers as soon as it has the last block, so a batch costs no further round trip. Correctness does
 not depend on that early request.
+
+A forwarded block usually has its quorum without its followers. They are asked only if it is late,
+as when this node's disk hangs after it has staged the block.
 """
 
 from __future__ import annotations
@@ -23,12 +26,13 @@ from garage_lite.core.cluster.block.service import COMMIT, STAGED, BlockService
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
-from garage_lite.core.tasks import TaskSet, in_background
+from garage_lite.core.tasks import TaskSet, gather_or_cancel, in_background, wait_for_event
 
 log = logging.getLogger(__name__)
 
 COMMIT_SECONDS: Final = 20.0
 """Maximum time for a replica to sync all that it has staged."""
+FOLLOWERS_AFTER_SECONDS: Final = 1.0
 
 
 class BatchCommit:
@@ -49,6 +53,7 @@ class BatchCommit:
         self._puts = [put for put in puts if put.sends]
         self._asking: dict[asyncio.Task[None], NodeId] = {}
         self._changed = asyncio.Event()
+        self._has_quorums = asyncio.Event()
 
     async def run(self, background: TaskSet) -> None:
         """Collect the votes on each put, until all have their quorum or every replica has answered.
@@ -64,6 +69,7 @@ class BatchCommit:
                 return
             self._changed.clear()
             await self._changed.wait()
+        self._has_quorums.set()
 
     def send_missed_references(self) -> None:
         """Have each replica fetch the blocks that are durable elsewhere, once it has answered."""
@@ -81,7 +87,7 @@ class BatchCommit:
     async def _ask(self, node: NodeId) -> None:
         """Record one replica's vote on each of its blocks."""
         puts = [put for put in self._puts if node in put.sends]
-        stageable = [put for put in puts if not put.is_forwarded or node == self._cluster.node]
+        stageable = [put for put in puts if not put.forwarded or node == self._cluster.node]
         in_transit = [put for put in stageable if not put.sends[node].done()]
         async with AsyncExitStack() as stack:
             if in_transit and self._is_distant(node):
@@ -99,6 +105,18 @@ class BatchCommit:
         for put in staged:
             if node not in put.votes.responses:
                 put.votes.add_failure(node, failure)
+        left = [put for put in puts if put.forwarded and put.forwarded.follows(node)]
+        if left:
+            self._changed.set()
+            if not await wait_for_event(self._has_quorums, FOLLOWERS_AFTER_SECONDS):
+                await gather_or_cancel([self._ask_follower(node, put) for put in left])
+
+    async def _ask_follower(self, node: NodeId, put: StagedPut) -> None:
+        if put.has_quorum or put.forwarded is None or node in put.votes.failures:
+            return
+        if await put.forwarded.has_fetched(node, COMMIT_SECONDS):
+            put.votes.add_response(node, True)
+            self._changed.set()
 
     async def _ask_early(
         self, node: NodeId, puts: Sequence[StagedPut], in_transit: Sequence[StagedPut]

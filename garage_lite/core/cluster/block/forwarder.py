@@ -150,6 +150,8 @@ class ForwardedPut:
         self._outcomes: dict[NodeId, asyncio.Future[Outcome]] = {
             node: loop.create_future() for node in route.followers
         }
+        self._accepted: set[NodeId] = set()
+        """The followers that have the references, and have agreed to fetch the block."""
         self._turn = asyncio.Event()
         self._end_turn: Callable[[], None] | None = None
         self._quorum_due: float | None = None
@@ -162,6 +164,8 @@ class ForwardedPut:
         for node, send in sends.items():
             if node in self._outcomes:
                 self._forwarder.tasks.spawn(self._tell(node, send, sends[self.route.source]))
+                if node in self.route.voters:
+                    send.add_done_callback(self._other_ended)
             elif node == self.route.source:
                 send.add_done_callback(self._source_ended)
             elif self._forwarder.cluster.is_up(node):
@@ -188,6 +192,16 @@ class ForwardedPut:
             return False
         return outcome.result() is Outcome.FOLLOWS
 
+    async def has_fetched(self, node: NodeId, seconds: float) -> bool:
+        """Wait for a follower's fetch, and return whether the block is durable there."""
+        if node not in self._accepted:
+            return False
+        try:
+            return await self._call(node, FETCH, [self._block, True], seconds) is True
+        except GarageLiteError as error:
+            log.debug("block %s: node %s: %s", self._block.hex(), node.hex()[:16], error)
+            return False
+
     def end(self) -> None:
         """End the put, once it has its quorum or its sends have been cancelled."""
         self._decide(Outcome.FOLLOWS)
@@ -201,8 +215,9 @@ class ForwardedPut:
             if not uplink.still_holds(self.route, now):
                 self._decide(Outcome.SEND_DIRECTLY)
         elif now > self._quorum_due:
-            if self.route.voters:
-                uplink.avoid(self.route.source, now)
+            silent = [node for node in self.route.voters if node not in self._accepted]
+            for node in silent or [self.route.source] * bool(self.route.voters):
+                uplink.avoid(node, now)
             self._decide(Outcome.SEND_DIRECTLY)
 
     def _check_again(self) -> None:
@@ -225,7 +240,8 @@ class ForwardedPut:
     def _source_ended(self, send: asyncio.Task[Any]) -> None:
         uplink, now = self._forwarder.uplink, self._forwarder.now()
         if _has_succeeded(send):
-            self._quorum_due = now + uplink.quorum_seconds(self.route, self._size)
+            seconds = uplink.quorum_seconds(self.route, self._size)
+            self._quorum_due = now + min(seconds, VOTE_SECONDS)
         else:
             if not send.cancelled():
                 uplink.avoid(self.route.source, now)
@@ -259,13 +275,15 @@ class ForwardedPut:
                 self._forwarder.uplink.note_backlog(node, None if is_full else backlog)
             case _:
                 raise StorageFailed("a peer sent a malformed response to references")
-        if answer == Expectation.PRESENT:
+        if answer == Expectation.ACCEPTED:
+            self._accepted.add(node)
+        elif answer == Expectation.PRESENT:
             self._settle(node, Outcome.DURABLE)
         elif is_full and node in self.route.voters:
             self._decide(Outcome.SEND_DIRECTLY)
-        elif answer != Expectation.ACCEPTED and not is_full:
+        elif not is_full:
             self._settle(node, Outcome.SEND_DIRECTLY)
-        return answer == Expectation.ACCEPTED
+        return node in self._accepted
 
     async def _vote(self, node: NodeId, source: asyncio.Task[Any]) -> None:
         await asyncio.wait([source])

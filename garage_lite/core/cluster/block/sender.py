@@ -115,8 +115,8 @@ class StagedPut:
         self.unsent: Sequence[Update] = ()
         """The other rows, if they have different replicas. The commit writes them."""
         self.sends: dict[NodeId, asyncio.Task[str | None]] = {}
-        self.is_forwarded = False
-        """If so, some replicas will not stage the block, and no commit may wait for it there."""
+        self.forwarded: ForwardedPut | None = None
+        """If set, some replicas will not stage the block, and no commit may wait for it there."""
         self.layout_version = 0
         self.ack_lock = ExitStack()
         self.votes = QuorumRound((), bool)
@@ -228,7 +228,7 @@ class BlockSender:
                 staged.ack_lock.enter_context(self._layout.writing())
                 staged.references, staged.companions = references, rows
                 staged.sends = {node: sending.task for sending, node in sends.items()}
-                staged.is_forwarded = forwarded is not None
+                staged.forwarded = forwarded
                 staged.layout_version = lookup.versions[-1]
                 staged.votes = QuorumRound(votes.sets, bool)
                 staged.started.set()

@@ -144,7 +144,8 @@ class Expectation(IntEnum):
     ACCEPTED = 0
     PRESENT = 1
     """It has the block already."""
-    BACKLOG_FULL = 2
+    REFUSED = 2
+    """Its backlog is full, it is not connected to the source, or its copy is damaged."""
     NO_ROOM = 3
     """It can't store blocks now."""
 
