@@ -50,6 +50,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_year.py",
         "tests/sim/test_folders.py",
         "tests/sim/cases/test_catch_up.py",
+        "tests/sim/cases/test_forwarding.py",
         "tests/sim/cases/test_healing.py",
         "tests/sim/cases/test_rebuild.py",
         "tests/sim/cases/test_full_metadata.py",

@@ -17,6 +17,7 @@ from garage_lite.core.cluster.block.sender import BACKGROUND_CALLS_MAX
 from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.limits import (
     COMMIT_QUEUE_BYTES_MAX,
+    FORWARD_BACKLOG_BLOCKS,
     LINGERING_BYTES_MAX,
     READ_LEASES_MAX,
     REPLICA_STAGED_BLOCKS,
@@ -98,6 +99,7 @@ def _of_blocks(node: Node) -> Iterator[Level]:
     )
     service = sender._service
     yield ("staged blocks", len(service.batches._staged), REPLICA_STAGED_BLOCKS)
+    yield ("blocks in the backlog", len(service.expected), FORWARD_BACKLOG_BLOCKS)
     for permits in (service.incoming, service.outgoing, service.background):
         yield ("bytes of blocks beyond the permits", -permits.free, 0)
         yield ("blocks waiting for permits", len(permits._waiting), WAITING_MAX)

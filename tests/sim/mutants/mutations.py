@@ -44,6 +44,7 @@ from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
+from tests.sim.mutants.forwarding import FORWARDING
 from tests.sim.mutants.object_lock import OBJECT_LOCK
 from tests.sim.mutants.one_block import ONE_BLOCK
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
@@ -663,4 +664,5 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *ONE_BLOCK,
     *VERSIONING,
     *OBJECT_LOCK,
+    *FORWARDING,
 )

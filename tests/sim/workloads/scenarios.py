@@ -5,7 +5,7 @@ A few seeds of each scenario are enough, because its fault occurs in every run.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -17,6 +17,7 @@ from tests.sim.workloads import (
     batches,
     completions,
     directed,
+    forwarding,
     layout_changes,
     object_lock,
     one_block,
@@ -43,6 +44,11 @@ def readable(run: Run) -> Sequence[str]:
         for op in run.journal.operations
         if op.kind is Kind.GET and op.outcome is Outcome.FAILED
     ]
+
+
+def _forwarding(drive: Callable[[Run], Awaitable[None]], seeds: int, spare: int = 0) -> Workload:
+    checks, rest = (linearizable, none_failed), forwarding.all_copies_arrive
+    return Workload(drive, checks, (), rest, (3,), spare=spare, seeds=seeds)
 
 
 SCENARIOS: Final[dict[str, Workload]] = {
@@ -222,6 +228,15 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "ranges differ": Workload(
         ranges.each_node_misses_writes, (regular, listed), (), look, nodes=(3,), seeds=10
+    ),
+    # A fifth of these seeds run by default, which is each step with and without a power cut.
+    "forwarding, a replica dies": _forwarding(forwarding.a_replica_dies, 100),
+    "forwarding from a gateway, a replica dies": _forwarding(forwarding.a_replica_dies, 100, 1),
+    "forwarding, a follower restarts": _forwarding(forwarding.a_follower_restarts, 6),
+    "forwarding, the writer fails to sync": _forwarding(forwarding.the_writer_fails_to_sync, 6),
+    "forwarding, a deletion overtakes": _forwarding(forwarding.a_deletion_overtakes, 6),
+    "forwarding, any fault": Workload(
+        forwarding.among_faults, (regular,), rest=forwarding.all_copies_arrive, calm=0, seeds=40
     ),
     "answers end apart": Workload(
         directed.answers_end_apart, (listed, regular), (), look, nodes=(3,), seeds=3
