@@ -39,6 +39,7 @@ async def stored(without=()):
         await running.put(**OBJECTS)
         at = running.node.storage.blocks.store.files.index.location(BLOCK)
     async with host.running() as running:
+        await running.node.workers.stop()  # Compaction would index the blocks again.
         for table in without:
             start = local_row(table, b"")
             await running.node.metadata.drop_range(start, after_prefix(start))
