@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -28,6 +28,8 @@ FAST_RATE: Final = 12_500_000
 SLOW_DELAY_SECONDS: Final = 0.12
 """The time on the network, beyond a round trip, from which a transfer is slow. It is halved for a
 slow peer, since forwarding halves the load."""
+_SHORT_SHARE: Final = 3
+"""A third of that time is enough if the rate during it was below a third of `FAST_RATE`."""
 BULK_BYTES: Final = 256 * KIB
 """With less than this in flight, latency matters more than the uplink."""
 LARGE_BYTES: Final = 512 * KIB
@@ -136,11 +138,12 @@ class Uplink:
         self.in_flight -= size
         delay = elapsed - peer.round_trip - (storing_seconds or 0.0)
         limit = SLOW_DELAY_SECONDS / 2 if peer.is_slow else SLOW_DELAY_SECONDS
-        if delay >= limit and load < FAST_RATE * elapsed:
+        is_long = delay >= limit and load < FAST_RATE * elapsed
+        if is_long or (delay * _SHORT_SHARE >= limit and load * _SHORT_SHARE < FAST_RATE * delay):
             peer.evidence = min(peer.evidence + size, EVIDENCE_BYTES_MAX)
             peer.is_slow |= peer.evidence >= LARGE_BYTES
             peer.is_measured_fast = False
-        elif storing_seconds is not None and 2 * load >= BULK_BYTES:
+        elif storing_seconds is not None and 2 * load >= FAST_RATE * delay:
             peer.evidence = max(peer.evidence - size, 0)
             peer.is_slow &= peer.evidence > 0
             peer.is_measured_fast |= size >= LARGE_BYTES and not peer.is_slow
@@ -204,7 +207,9 @@ class Uplink:
             return None
         is_bulk = self.in_flight + size >= BULK_BYTES
         usable = [node for node, peer in slow.items() if _is_usable(peer, now)]
-        sources = usable if is_bulk else [node for node in usable if node in _nearest(slow)]
+        # A farther source may cost half of the time that the second copy would take.
+        nearest = _nearest(slow, size / (self._best_rate() or FAST_RATE / _SHORT_SHARE) / 2)
+        sources = usable if is_bulk else [node for node in usable if node in nearest]
         if not sources:
             return None
         source, sent = self._source(upload, sources)
@@ -271,7 +276,7 @@ def _has_room(peer: _Peer, size: int) -> bool:
     return not peer.backlog or peer.backlog + size <= FORWARD_BACKLOG_BYTES
 
 
-def _nearest(peers: Mapping[NodeId, _Peer]) -> Iterable[NodeId]:
-    """Return the peers whose round trip is about the shortest."""
+def _nearest(peers: Mapping[NodeId, _Peer], slack: float) -> Collection[NodeId]:
+    """Return the peers whose round trip is at most `slack` longer than the shortest."""
     shortest = min(peer.round_trip for peer in peers.values())
-    return [node for node, peer in peers.items() if peer.round_trip <= 1.1 * shortest + 0.005]
+    return [node for node, peer in peers.items() if peer.round_trip <= shortest + slack]

@@ -139,6 +139,7 @@ class Workers:
         self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
         self.runner.add(self.sync)
+        store.files.space.on_limit_refusal = self.sync.note_refused_write
         cascades = CascadeWorker(
             tables, store.leases, store.clock, sync.cluster.shortest_round_trip
         )

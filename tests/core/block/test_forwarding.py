@@ -40,11 +40,22 @@ def measured(rate=HOME, *, peers=(B, C), size=MIB, trips=None, storing=0.01, cou
         ({}, True),
         ({"rate": 6_250_000}, True),
         ({"size": 200_000}, True),
+        ({"size": 60_000, "count": 10}, True),
+        ({"size": 60_000, "count": 10, "rate": 12_500_000}, False),
         ({"rate": 125_000_000}, False),
         ({"rate": 125_000_000, "storing": 2.0}, False),
         ({"rate": {B: HOME, C: 125_000_000}}, False),
     ],
-    ids=["10 Mbps", "50 Mbps", "small files", "1 Gbps", "slow disks", "one slow peer"],
+    ids=[
+        "10 Mbps",
+        "50 Mbps",
+        "small files",
+        "smaller",
+        "smaller at 100 Mbps",
+        "1 Gbps",
+        "slow disks",
+        "one slow peer",
+    ],
 )
 def test_only_a_slow_uplink_is_spared(link, is_forwarded):
     uplink, now = measured(**link)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import itertools
 import random
 from collections.abc import Callable, Coroutine
@@ -16,6 +17,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import BUCKET
+from tests.sim.harness.blocks import DATA
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import SimLoop, run
 
@@ -81,3 +83,23 @@ async def fill(sim: SimNode, size: int = 4 * BLOCK, first: int = 0) -> tuple[int
         except DiskFull as error:
             return number, error.message
     raise AssertionError
+
+
+def fail_writes(node, number, suffix=""):
+    def fault(call, path):
+        return number * (call == "write" and path.startswith(DATA) and path.endswith(suffix))
+
+    node.files.fail_if(fault)
+
+
+async def take_room(node, fault):
+    if fault == "limit":
+        await limit(node, LIMIT)
+        node.running.space.metadata_bytes = lambda: LIMIT
+    else:
+        fail_writes(node, getattr(errno, fault))
+
+
+async def give_room(node):
+    node.files.fail_if(None)
+    await limit(node, None)

@@ -23,6 +23,7 @@ from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from tests.core.store.world import Bytes
 from tests.sim.cases.bulk import queue_of
+from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.cases.multipart import begun, complete, part
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at, get, run_on
 from tests.sim.harness.blocks import DATA, rot, stored_blocks
@@ -271,7 +272,7 @@ def test_the_last_copy_comes_from_the_coordinator_if_the_source_fails(fault, see
     run(test)
 
 
-@pytest.mark.parametrize("limit", ["slow uplinks", "resync-bandwidth", "not connected"])
+@pytest.mark.parametrize("limit", ["slow uplinks", "fetches time out", "not connected"])
 def test_the_backlog_is_bounded_and_uploads_go_on(limit, seen, monkeypatch):
     """Blocks that were handed to the resync queue count too."""
     blocks = 4 * BOUND
@@ -286,9 +287,10 @@ def test_the_backlog_is_bounded_and_uploads_go_on(limit, seen, monkeypatch):
         _, one, other = cluster.nodes
         if limit == "slow uplinks":
             cluster.network.uplinks.update({one.id: RATE / 10, other.id: RATE / 10})
-        elif limit == "resync-bandwidth":
+        elif limit == "fetches time out":
             monkeypatch.setattr("garage_lite.core.cluster.block.backlog.FETCH_SECONDS", 20)
             await set_bandwidth(cluster, "1000")
+            cluster.network.hold(lambda _, called, sent: called == GET and sent.payload[3])
         else:
             cluster.network.isolate([one.id], [other.id])
             await asyncio.sleep(15)
@@ -304,6 +306,48 @@ def test_the_backlog_is_bounded_and_uploads_go_on(limit, seen, monkeypatch):
         await all_copies(cluster, blocks, 240 if limit == "slow uplinks" else 60)
 
     run(test)
+
+
+def test_resync_bandwidth_does_not_delay_the_last_copy(seen):
+    async def test(cluster):
+        for node in cluster.nodes:
+            await node.run(lambda node: node.workers.variables.set(RESYNC_BANDWIDTH, "1000"))
+        await upload(cluster, content(8))
+        await all_copies(cluster, 8, 5)
+        assert len(seen.fetched) == 7
+
+    run(test)
+
+
+@IN_CI
+def test_a_replica_at_its_limit_is_sent_nothing_and_knows_what_it_lacks(seen):
+    async def test(cluster):
+        node = cluster.nodes[2]
+        resume_anti_entropy()
+        await asyncio.sleep(10)
+        await take_room(node, "limit")
+        before = sent_by(cluster, 0)
+        await upload(cluster, content(16))
+        assert sent_by(cluster, 0) - before < 1.3 * 16 * BLOCK
+        await asyncio.sleep(15)
+        assert (await node.run(lambda _: missing_blocks(queue_of(node)))).waiting == 16
+        await give_room(node)
+        await all_copies(cluster, 16, 70)
+
+    run(test)
+
+
+@pytest.mark.parametrize("size", [50_000, 100_000, 200_000])
+def test_small_files_one_after_the_other_leave_once_and_the_replicas_take_turns(size):
+    async def test(cluster):
+        for number in range(40):
+            if number == 20:
+                before = [sent_by(cluster, each) for each in range(3)]
+            await upload(cluster, random.Random(number).randbytes(size), b"%d" % number)
+        own, *others = [(sent_by(cluster, n) - before[n]) / 20 / size for n in range(3)]
+        assert own < 1.2 and all(0.3 < share < 0.7 for share in others)
+
+    run(test, 10 * MBPS, MIB)
 
 
 # --- replicas and coordinators in trouble

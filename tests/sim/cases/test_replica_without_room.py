@@ -9,30 +9,20 @@ from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.block.presence import missing_blocks
 from tests.sim.cases.bulk import queue_of
-from tests.sim.cases.limited_space import BLOCK, LIMIT, delete, limit, put, simulate
-from tests.sim.harness.blocks import DATA, stored_blocks
+from tests.sim.cases.limited_space import (
+    BLOCK,
+    LIMIT,
+    delete,
+    fail_writes,
+    give_room,
+    limit,
+    put,
+    simulate,
+    take_room,
+)
+from tests.sim.harness.blocks import stored_blocks
 
 OBJECTS, BLOCKS = 3, 12
-
-
-def fail_writes(node, number, suffix=""):
-    def fault(call, path):
-        return number * (call == "write" and path.startswith(DATA) and path.endswith(suffix))
-
-    node.files.fail_if(fault)
-
-
-async def take_room(node, fault):
-    if fault == "limit":
-        await limit(node, LIMIT)
-        node.running.space.metadata_bytes = lambda: LIMIT
-    else:
-        fail_writes(node, getattr(errno, fault))
-
-
-async def give_room(node):
-    node.files.fail_if(None)
-    await limit(node, None)
 
 
 @pytest.mark.parametrize(

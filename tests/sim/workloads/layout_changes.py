@@ -9,6 +9,9 @@ import asyncio
 import contextlib
 import errno
 
+import pytest
+
+from garage_lite.core.cluster.block.shared_sender import SharedSender
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN
 from garage_lite.core.cluster.table.service import WRITE
 from garage_lite.core.layout.trackers import Tracker
@@ -117,7 +120,12 @@ async def a_survivor_is_slow(run):
 async def refused_upload(run):
     """Upload one block through the last node, whose pending row and page reach no replica."""
     everyone = range(len(run.cluster.nodes))
-    with losing(holding(run, WRITE, everyone, [everyone[-1]])):
+    with (
+        losing(holding(run, WRITE, everyone, [everyone[-1]])),
+        pytest.MonkeyPatch.context() as patching,
+    ):
+        # As on a slow uplink, the rows are sent apart from the block.
+        patching.setattr(SharedSender, "_spares_uplink", lambda *_: True)
         put = await run.client("writer", everyone[-1]).put("key", of_size(run, 3))
         assert put.outcome is not Outcome.OK
 

@@ -117,7 +117,7 @@ class ForwardBacklog:
     async def _expect(
         self, source: NodeId, size: int, references: Sequence[ReferenceRow], rows: Sequence[Update]
     ) -> Expectation:
-        """Durably store the references to one block, and `rows`. Raises DiskFull, StorageFailed."""
+        """Durably store the references to one block, and `rows`. Raises StorageFailed."""
         block, answer = references[0].block, Expectation.ACCEPTED
         try:
             await self._store.files.check_room(size)
@@ -133,8 +133,10 @@ class ForwardBacklog:
             fetch_rows = forwarded_rows(block, source, size)
         try:
             found = await self._service.add_references(references, rows, fetch_rows=fetch_rows)
-        except BaseException:
+        except BaseException as error:
             self._wake(block)
+            if isinstance(error, DiskFull):
+                return Expectation.NO_ROOM  # The block itself would be refused too.
             raise
         if not all(found):
             return answer

@@ -116,9 +116,12 @@ class BlockFetcher:
         return (await self._race(block, background=True))[0]
 
     async def fetch_from(self, node: NodeId, block: BlockHash, *, urgent: bool) -> StoredBlock:
-        """Like `fetch`, but from one node, whose RPC errors propagate. With `urgent`, a client
-        waits for the block."""
+        """Fetch a forwarded block from one node, whose RPC errors propagate.
+
+        It is part of an upload, so it is not throttled. With `urgent`, a client waits for it.
+        """
         attempt = _Attempt(node, asyncio.Event(), may_refuse=True)
+        attempt.is_forwarded = True
         return (await self._fetch_from(attempt, block, not urgent))[0]
 
     async def is_nowhere(self, block: BlockHash, may_ask: bool) -> bool:
@@ -235,7 +238,7 @@ class BlockFetcher:
         reply = await self._cluster.call(
             attempt.node,
             GET,
-            [block, background, attempt.may_refuse],
+            [block, background, attempt.may_refuse, attempt.is_forwarded],
             timeout=GET_SECONDS,
             priority=BACKGROUND if background else BULK,
         )
@@ -267,7 +270,7 @@ class BlockFetcher:
                     if left < 0:
                         break
                     pieces.append(piece)
-                    if background:
+                    if background and not attempt.is_forwarded:
                         deadline.reschedule(None)
                         await self._throttle.spend(len(piece))
                     extend_deadline(deadline, stall)
@@ -287,6 +290,7 @@ class _Attempt:
     def __init__(self, node: NodeId, progress: asyncio.Event, *, may_refuse: bool) -> None:
         self.node = node
         self.may_refuse = may_refuse
+        self.is_forwarded = False
         self.has_begun = False
         self.begun_us = 0
         self.task: asyncio.Task[_FetchedBlock]

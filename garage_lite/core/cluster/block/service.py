@@ -9,7 +9,7 @@
     block/expect, block/fetch  see backlog.py
     block/refer  [layout version, references, rows]
                                         -> [whether the file is present, ...], one per reference
-    block/get    [block, background?, refuse if the disk is slow?]
+    block/get    [block, background?, refuse if the disk is slow?, forwarded?]
                                         -> stored size, and a stream: one byte (1 for a zstd
                                            frame, 0 for uncompressed), then the block
     block/has    [block, ...]           -> [whether the file is present, ...]
@@ -139,7 +139,7 @@ class ReferenceRow(NamedTuple):
 
 
 class Expectation(IntEnum):
-    """A replica's answer when it is to fetch a block from another one. It has the references."""
+    """A replica's answer when it is to fetch a block from another one."""
 
     ACCEPTED = 0
     PRESENT = 1
@@ -147,7 +147,7 @@ class Expectation(IntEnum):
     REFUSED = 2
     """Its backlog is full, it is not connected to the source, or its copy is damaged."""
     NO_ROOM = 3
-    """It can't store blocks now."""
+    """It can't store blocks now, and perhaps not their references either."""
 
 
 class BlockWithRows(NamedTuple):
@@ -425,10 +425,11 @@ class BlockService:
         if size is None:
             await self._store.queue_if_missing(block)
             raise BlockMissing(f"block {block.hex()} is not on this node")
-        return RpcReply(size, self._content(block, size, background, may_refuse))
+        is_throttled = background and more[1:2] != [True]
+        return RpcReply(size, self._content(block, size, background, may_refuse, is_throttled))
 
     async def _content(
-        self, block: BlockHash, size: int, background: bool, may_refuse: bool
+        self, block: BlockHash, size: int, background: bool, may_refuse: bool, is_throttled: bool
     ) -> AsyncIterator[Buffer]:
         """Yield the compression flag and the verified block.
 
@@ -452,7 +453,7 @@ class BlockService:
             loop = asyncio.get_running_loop()
             while pieces:
                 piece = pieces.popleft()
-                if background:
+                if is_throttled:
                     await self._throttle.spend(len(piece))
                 timer = loop.call_later(_stall_seconds(background), pieces.clear)
                 left = len(pieces)

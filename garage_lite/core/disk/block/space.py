@@ -70,6 +70,7 @@ class StorageSpace:
         """Returns whether a node of the cluster cannot take part in early deletion."""
         self.has_loss: Callable[[], bool] = lambda: False
         """Returns whether all blocks are kept because metadata may be lost."""
+        self.on_limit_refusal: Callable[[], None] = lambda: None
         self._state = state
         self._name = name
         self._block_bytes = block_bytes
@@ -166,6 +167,7 @@ class StorageSpace:
 
     def limit_error(self) -> DiskFull:
         """Record that the limit refused a write, and return the error for the client."""
+        self.on_limit_refusal()
         return self.disk_error(self.limit_reached)
 
     def disk_error(self, cause: str) -> DiskFull:

@@ -3,7 +3,7 @@
 Each round requests the digests of all shared shards from every connected peer, and exchanges rows
 for the shards that differ. A round runs every ROUND_SECONDS, and immediately when the layout
 changes, a peer reconnects or a recovery begins. Rounds repeat sooner while a layout transition
-waits for this node's rows or this node is recovering.
+waits for this node's rows, this node is recovering, or its storage limit refuses writes.
 
 When every shard is on a write quorum of its newest replicas, the worker reports that to the layout.
 The rows of shards that this node no longer owns are dropped and never pushed again.
@@ -74,6 +74,8 @@ lockstep."""
 RETRY_SECONDS: Final = 10.0
 """Interval between rounds while this node's rows are awaited, or after a peer failed in
 mid-round."""
+_REFUSAL_SECONDS: Final = 1.0
+"""The time in which the peers store a write that this node has refused."""
 BATCH_SHARDS: Final = 32
 PASSES: Final = 3
 """Maximum comparisons per batch. Clients keep writing, so two busy nodes may never compare
@@ -137,6 +139,8 @@ class AntiEntropyWorker:
         """Shards that were synced with a peer since startup and since they were assigned to this
         node."""
         self._behind_until_us = 0.0
+        self._compare_timer: asyncio.TimerHandle | None = None
+        self._compare_again_us = 0
         sync.layout.on_change(self._on_layout_change)
         sync.peers.on_met(self._on_peer_connected)
         sync.recovering.on_begin = self._wake.set
@@ -147,6 +151,22 @@ class AntiEntropyWorker:
         """Start syncing all shards with all peers now."""
         self._round_us = 0
         self._wake.set()
+
+    def note_refused_write(self) -> None:
+        """Compare with the peers soon, and then every RETRY_SECONDS while writes are refused.
+
+        The others may have stored the write. This node must learn what it lacks, so that it is not
+        counted as a copy, and fetches that as soon as it has room.
+        """
+        if self._compare_timer is None and not self._layout.single_node:
+            wait = max(_REFUSAL_SECONDS, (self._compare_again_us - self._now_us()) / 1e6)
+            self._compare_timer = asyncio.get_running_loop().call_later(wait, self._compare_now)
+
+    def _compare_now(self) -> None:
+        self._compare_timer = None
+        self._compare_again_us = self._now_us() + int(RETRY_SECONDS * 1_000_000)
+        for peer in self._peers.met:
+            self._on_peer_connected(peer)
 
     def _on_peer_connected(self, node: NodeId) -> None:
         self._wanted.add(node)

@@ -114,7 +114,7 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     fetching = {node for node, report in state.reports.items() if report.get("fetching")}
     following = {node for node, report in state.reports.items() if backlog_bytes(report)}
     conditions = [problem for problem, _ in state.problems]
-    found = safety(context, conditions, unsure, fetching | following, following)
+    found = safety(context, conditions, unsure, fetching, following)
     problems = problems_of(state.problems, situation(context, found))
     current = context.layout.history.current
     return {

@@ -295,6 +295,9 @@ def safety(
         and not (intact if up >= set(replica_set.nodes) else complete).isdisjoint(replica_set.nodes)
         for replica_set in readers
     )
+    readable &= (
+        all(live_copies(each, intact, set(), receiving) for each in writers) or not receiving
+    )
     return Safety(copies, min(least), writable, readable)
 
 

@@ -9,6 +9,7 @@ from typing import Any, cast
 
 import pytest
 
+from garage_lite.core.cluster.block.sender import BlockSender
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.session import Session
@@ -103,9 +104,11 @@ def test_priorities_hold_under_a_limit_and_what_is_urgent_never_waits() -> None:
 
 
 @pytest.mark.tier("medium")
-@pytest.mark.parametrize(("count", "times"), [(3, 1), (16, 2)])
-def test_blocks_get_through_at_the_least_rate_that_may_be_set(count: int, times: int) -> None:
-    """Also checks more concurrent blocks at a slightly higher rate."""
+@pytest.mark.parametrize(("count", "times", "copies"), [(3, 1, 2), (16, 2, 2), (3, 1, 1)])
+def test_blocks_get_through_at_the_least_rate_that_may_be_set(count, times, copies, monkeypatch):
+    """Also checks more concurrent blocks at a slightly higher rate. One copy means forwarding."""
+    if copies == 2:
+        monkeypatch.setattr(BlockSender, "may_forward", lambda *_: False)
 
     async def scenario() -> None:
         async with block_cluster() as world:
@@ -118,7 +121,7 @@ def test_blocks_get_through_at_the_least_rate_that_may_be_set(count: int, times:
                 link.session.uplink = uplink
             start = world.loop.time()
             await asyncio.gather(*(world.put(0, noise(n, MIB), n) for n in range(count)))
-            assert world.loop.time() - start > 14 * count / times
+            assert world.loop.time() - start > 7 * copies * count / times
 
     run(scenario())
 
