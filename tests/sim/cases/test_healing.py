@@ -75,8 +75,8 @@ def test_a_low_rate_makes_no_block_fail(limited: tuple[int, ...], workers: str) 
     run_on(test)
 
 
-@pytest.mark.parametrize(("seed", "round_trips"), [(2, 120), (3, 120), (7, 141)])
-def test_a_node_is_emptied_side_by_side(seed: int, round_trips: int) -> None:
+@pytest.mark.parametrize("seed", [2, 3, 7])
+def test_a_node_is_emptied_side_by_side(seed: int) -> None:
     async def test(cluster: Cluster) -> None:
         await at(cluster, 0, lambda node: put_many(node, 200, 4000))
         old, new = cluster.nodes[2], cluster.add_node()
@@ -85,10 +85,9 @@ def test_a_node_is_emptied_side_by_side(seed: int, round_trips: int) -> None:
             async with queue_of(old)._reading:
                 await cluster.change_layout(0, [0, 1, 3])
                 await asyncio.sleep(120)
-            # It takes 90 to 140, depending on the seed. There are 200 blocks.
-            await within(
-                round_trips, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600)
-            )
+            await within(92, cluster, lambda _: cluster.until(lambda: not stored_blocks(old), 600))
+        # The last pack goes with one of the next two passes of the pack worker.
+        await within(49, cluster, lambda _: cluster.until(lambda: not block_bytes(old), 600))
         assert len(stored_blocks(new)) == 200
 
     run_on(test, seed=seed)
