@@ -104,6 +104,7 @@ def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
         for each in cluster.nodes:
             extent = stored_blocks(each)[name]
             each.files.rot(extent.path, extent.start)
+        for each in cluster.nodes:  # The first would otherwise repair its copy from the others.
             await each.run(lambda one: one.storage.blocks.store.is_readable(bytes.fromhex(name)))
         await cluster.until(lambda: queue_of(node).not_found, 200, pause=1)
         assert queue_of(node).gate.reason
