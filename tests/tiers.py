@@ -190,6 +190,9 @@ _SELECTED_WORKLOADS: Final = (
     "versioning, any fault",
     "locks",
     "registers, busy",
+    "forwarding, a replica dies",
+    "power fails during shared puts",
+    "ranges differ",
 )
 
 _SELECTED_CELLS: Final = (
@@ -206,6 +209,8 @@ SELECTION: Final = (
     *(f"tests/sim/test_cluster.py::test_seeds[{name} 0]" for name in _SELECTED_WORKLOADS),
     "tests/sim/test_year.py::test_first_days",
     "tests/sim/cases/test_host_names.py",
+    "tests/sim/cases/test_forwarding.py::test_the_last_copy_follows_a_restart[all-power cut]",
+    "tests/sim/cases/test_shared_puts.py::test_every_kind_of_put_shares_the_first_message",
     "tests/sim/cases/test_losses.py",
     "tests/sim/test_folders.py::test_a_resumed_job_copies_no_file_twice[plain-family-move]",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
@@ -226,6 +231,7 @@ SELECTION: Final = (
     "tests/e2e/test_attacks.py",
     "tests/e2e/test_console.py::test_a_bucket_from_its_making_to_its_end",
     "tests/e2e/test_files.py::test_a_folder_comes_in_and_out",
+    "tests/e2e/test_long_lists.py::test_problems_do_not_wait_for_the_statistics",
     "tests/e2e/test_member.py",
     "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",
