@@ -6,8 +6,9 @@ WAL record. An upload can `stage` its blocks instead, and commit the rows of man
 
 Otherwise the references are sent with the block to its owners. The other rows (block-list pages,
 pending data) are included if the same nodes store them, and are sent to their own replicas
-concurrently if not. Either way, a put takes one round trip. An upload of several blocks lets the
-replicas stage them, and then has them `commit` many together.
+concurrently if not. Either way, a put takes one round trip, unless its quorum needs a forwarded
+copy. An upload of several blocks lets the replicas stage them, and then has them `commit` many
+together.
 """
 
 from __future__ import annotations
