@@ -14,6 +14,7 @@ key, the problem and the allowed values. This package never opens a data directo
     key_path        where the cluster key file is
     kubernetes      location and credentials of the Kubernetes API inside a pod
     minio           the MINIO_* variables of a node with a volume
+    minio_addresses those of them that name public addresses
     paths           `~` and stray blanks in paths
     secret_files    secrets from flags, the environment and files with mode 0600
     volume          one directory for the configuration and the data, as in the container image
@@ -73,8 +74,9 @@ class S3ApiConfig:
     tls_certificate: str | None = None
     tls_key: str | None = None
     default_cors: CorsDocument | None = None
-    """The rules of buckets that have none. Only MinIO's variables set this and the next field."""
+    """The rules of buckets that have none. Only MinIO's variables set this and the next fields."""
     public_metrics: bool = False
+    more_root_domains: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -101,9 +101,6 @@ class MinioVariables:
             if not re.fullmatch(r"[\w.-]+", region, re.ASCII):
                 raise ConfigError(f"MinIO's region variable: {region!r} is not a region")
             found["s3_region"] = region
-        # A node has one root domain. Any other value is reported as having no effect.
-        if re.fullmatch(r"[\w.-]+", _unquoted(self._values.get("MINIO_DOMAIN", "")), re.ASCII):
-            found["root_domain"] = self.get("MINIO_DOMAIN").lower()
         if _unquoted(self._values.get("MINIO_PROMETHEUS_AUTH_TYPE", "")).lower() == "public":
             self._used.add("MINIO_PROMETHEUS_AUTH_TYPE")
             found["public_metrics"] = True

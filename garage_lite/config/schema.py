@@ -157,7 +157,7 @@ def _path(raw: Any) -> str:
     return typed_path(_string(raw))
 
 
-def _root_domain(raw: Any) -> str:
+def parse_root_domain(raw: Any) -> str:
     """Parse a domain, also if it is written as a URL or with the wildcard of its DNS record."""
     domain = re.sub(r"(?i)^(https?://)?\*?|\.?(:\d+)?/?$", "", _name(raw))
     if re.search(r"[*/]", domain):
@@ -449,7 +449,7 @@ S3_API_KEYS: Final[Mapping[str, Key]] = {
     "strict_region": Key(_bool, "refuse S3 and K2V requests that are signed for another region"),
     "signature_v2": Key(_bool, "accept Signature V2 in headers, URLs and forms"),
     "root_domain": Key(
-        _root_domain,
+        parse_root_domain,
         'with `".s3.example.org"`, clients may call the bucket `photos` at `photos.s3.example.org`',
     ),
     "public_endpoint": Key(
@@ -472,7 +472,8 @@ S3_WEB_KEYS: Final[Mapping[str, Key]] = {
         _address, "where websites are served: host:port, or the path of a socket", required=True
     ),
     "root_domain": Key(
-        _root_domain, 'with `".web.example.org"`, `blog.web.example.org` shows the bucket `blog`'
+        parse_root_domain,
+        'with `".web.example.org"`, `blog.web.example.org` shows the bucket `blog`',
     ),
     "add_host_to_metrics": Key(_bool, "also count requests by website"),
     **_TLS_KEYS,

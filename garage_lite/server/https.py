@@ -112,7 +112,11 @@ class PublicPorts:
     def _new_services(self) -> tuple[Service, Service]:
         s3, sites, instrument = self._services.s3, self._services.sites, self._services.instrument
         settings = replace(
-            s3.settings, root_domain=self._hosts.domain, public_endpoint=None, secure=True
+            s3.settings,
+            root_domain=self._hosts.domain,
+            more_root_domains=(),
+            public_endpoint=None,
+            secure=True,
         )
         return (
             instrument(S3Service(replace(s3, settings=settings)), "api_s3"),

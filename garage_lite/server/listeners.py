@@ -409,6 +409,7 @@ def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instrum
             signature_v2=s3.signature_v2,
             default_cors=s3.default_cors,
             root_domain=s3.root_domain,
+            more_root_domains=s3.more_root_domains,
             public_endpoint=s3.public_endpoint,
             public_endpoint_path_style=s3.public_endpoint_path_style,
             secure=s3.tls_certificate is not None,

@@ -38,7 +38,6 @@ Plane, Coolify, PyIceberg:
     - mc anonymous set none local/one && ! curl -f localhost:9000/one/a
     - mc admin info local 2>&1 | grep "not supported"
   buckets: [one]
-  ignored: MINIO_BROWSER_REDIRECT_URL
 
 RisingWave:
   entrypoint: [/bin/sh, -c, "set -e\nmkdir -p /data/one\n/usr/bin/docker-entrypoint.sh \"$0\" \"$@\""]

@@ -12,6 +12,7 @@ from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import Config, find_config_file, load
 from garage_lite.config.joined import write_joined
 from garage_lite.config.minio import MinioVariables
+from garage_lite.config.minio_addresses import with_public_addresses
 from garage_lite.config.secret_files import RPC_SECRET_BYTES, write_secret
 from garage_lite.config.volume import (
     CONFIG_NAME,
@@ -54,6 +55,7 @@ def open_volume(context: Context) -> tuple[Config, SetUp]:
         )
     folders, is_new = bucket_folders(directory), not holds_node(directory)
     config = _with_listeners(_configuration(context, directory, folders), s3, console)
+    config = with_public_addresses(config, variables)
     is_own = config.source == os.path.join(directory, CONFIG_NAME)
     if is_own:
         buckets = dict.fromkeys(folders, ()) | buckets

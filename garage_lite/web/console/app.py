@@ -206,6 +206,9 @@ def _identify_operation(ctx: RequestContext, route: Route | None) -> None:
 
 def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.StreamResponse:
     message = ctx.t(f"guard.{refusal.code}")
+    if refusal.code == "wrong_host":
+        advice = "guard.name_in_file" if ctx.console.machine is None else "guard.name_in_settings"
+        message += f" {ctx.t(advice)}"
     if ctx.request.path.startswith("/api/"):
         return as_json({"code": refusal.code, "message": message}, refusal.status)
     return web.Response(status=refusal.status, text=message + "\n")

@@ -46,8 +46,13 @@ class S3Service:
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request. Raises S3Error and the core's errors."""
+        settings = self._context.settings
         request = exchange.request = S3Request(
-            exchange.method, exchange.target, exchange.headers, self._context.settings.root_domain
+            exchange.method,
+            exchange.target,
+            exchange.headers,
+            settings.root_domain,
+            settings.more_root_domains,
         )
         request.request_id = exchange.request_id
         request.connection, request.environment = exchange.protocol, self._environment

@@ -117,9 +117,14 @@ class OriginCheck:
         if self._public is not None and self._public.partition("://")[2] == host:
             return self._public
         origin = _origin(f"{'https' if request.secure else 'http'}://{host}")
-        if origin is None or not self._is_own_host(urlsplit(origin).hostname or ""):
-            return None
-        return origin
+        if origin is not None and self._is_own_host(urlsplit(origin).hostname or ""):
+            return origin
+        if self._public is not None:
+            # A proxy may drop the port, as nginx's `$host` does, or add the default one.
+            public = urlsplit(self._public)
+            if host in (public.hostname, public.netloc + _PORTS[public.scheme]):
+                return self._public
+        return None
 
     def _is_own_host(self, name: str) -> bool:
         name = name.removesuffix(".")

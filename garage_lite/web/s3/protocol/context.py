@@ -38,6 +38,8 @@ class S3Settings:
     """Whether Signature Version 2 is accepted."""
     default_cors: CorsDocument | None = None
     """The CORS rules for requests to anything but a bucket with rules of its own."""
+    more_root_domains: tuple[str, ...] = ()
+    """Further suffixes like `root_domain`."""
 
 
 @dataclass(frozen=True, slots=True)

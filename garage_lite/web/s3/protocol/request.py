@@ -131,7 +131,12 @@ class S3Request:
     """The form of a PostObject request."""
 
     def __init__(
-        self, method: str, target: str, headers: Mapping[str, str], root_domain: str | None
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        root_domain: str | None,
+        more_root_domains: tuple[str, ...] = (),
     ) -> None:
         """`headers` are as received: names may be in any case and may repeat."""
         self.method = method
@@ -146,7 +151,7 @@ class S3Request:
         """Looks up a header by its lower-case name."""
         path, _, query = self.target.partition("?")
         self.query = parse_query(query) if query else {}
-        self.host_bucket = virtual_host(self.header("host"), root_domain)
+        self.host_bucket = virtual_host(self.header("host"), root_domain, more_root_domains)
         """Bucket name from the Host header, or None for a path-style request."""
         self.bucket_name, self.key = _split_path(path, self.host_bucket)
         if self.key:
@@ -254,15 +259,21 @@ def origin_form(target: str) -> str:
 
 
 @lru_cache(maxsize=16)
-def virtual_host(host: str | None, root_domain: str | None) -> str | None:
-    """Return the bucket name in the Host header, or None for a path-style request."""
+def virtual_host(
+    host: str | None, root_domain: str | None, more: tuple[str, ...] = ()
+) -> str | None:
+    """Return the bucket name in the Host header, or None for a path-style request. The longest
+    matching domain counts."""
     if not host or not root_domain:
         return None
     name = host.lower()
     if not name.endswith("]"):
         name = name.partition(":")[0] if name.count(":") == 1 else name
-    suffix = "." + root_domain.lower().lstrip(".")
-    return name.removesuffix(suffix) if name.endswith(suffix) and name != suffix else None
+    for root in sorted((root_domain, *more), key=len, reverse=True):
+        suffix = "." + root.lower().lstrip(".")
+        if f".{name}".endswith(suffix):
+            return name[: -len(suffix)] or None
+    return None
 
 
 def decode_name(text: str) -> bytes:
