@@ -1,4 +1,5 @@
-"""Generates the manual's lists of commands, settings, operations and metrics from the code.
+"""Generates the manual's lists of commands, settings, operations and metrics from the code, and
+the OpenAPI document from its types.
 
     python -m tests.reference
 
@@ -28,11 +29,13 @@ from garage_lite.core.model.access.implied import SOURCE_RULES, Need
 from garage_lite.services.operations import OPERATIONS as ADMIN_OPERATIONS
 from garage_lite.web.admin import metrics
 from garage_lite.web.admin.manual import DIRECTORY
+from garage_lite.web.admin.openapi import FILE as OPENAPI_FILE
 from garage_lite.web.admin.prometheus import Exposition
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
 from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS as S3_OPERATIONS
+from tests import openapi
 from tests.web.admin.conftest import lone_node
 
 MARKER = "The rest of this page is generated from the code.\n"
@@ -143,7 +146,7 @@ def operations():
 
 
 def admin_operations():
-    paths = json.loads((DIRECTORY.parent / "admin/static/openapi.json").read_bytes())["paths"]
+    paths = openapi.document()["paths"]
     groups = defaultdict(list)
     for name, operation in sorted(ADMIN_OPERATIONS.items()):
         described = paths[f"/v2/{name}"][operation.method.lower()]
@@ -221,5 +224,6 @@ def page(name):
 
 
 if __name__ == "__main__":
+    OPENAPI_FILE.write_text(openapi.text(), "utf-8")
     for name in PAGES:
         (DIRECTORY / name).write_text(page(name), "utf-8")

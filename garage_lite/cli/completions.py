@@ -177,31 +177,31 @@ def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
 async def _buckets(api: Api) -> list[str]:
     return [
         name
-        for bucket in await api.list_all("ListBuckets")
+        for bucket in await api.untyped_list_all("ListBuckets")
         for name in bucket["globalAliases"] or [bucket["id"][:16]]
     ]
 
 
 async def _keys(api: Api) -> list[str]:
-    keys = await api.list_all("ListKeys")
+    keys = await api.untyped_list_all("ListKeys")
     return [word for key in keys for word in (key["id"], key["name"]) if " " not in word]
 
 
 async def _nodes(api: Api) -> list[str]:
-    return [node["id"][:16] for node in (await api.call("GetClusterStatus"))["nodes"]]
+    return [node["id"][:16] for node in (await api.call_by_name("GetClusterStatus"))["nodes"]]
 
 
 async def _tokens(api: Api) -> list[str]:
-    tokens = await api.call("ListAdminTokens")
+    tokens = await api.call_by_name("ListAdminTokens")
     return [token["name"] for token in tokens if " " not in token["name"]]
 
 
 async def _variables(api: Api) -> list[str]:
-    return sorted(await api.on_node("GetWorkerVariable", {"variable": None}))
+    return sorted(await api.untyped_on_node("GetWorkerVariable", {"variable": None}))
 
 
 async def _workers(api: Api) -> list[str]:
-    return [str(worker["id"]) for worker in await api.on_node("ListWorkers")]
+    return [str(worker["id"]) for worker in await api.untyped_on_node("ListWorkers")]
 
 
 _SOURCES: Final[dict[str, Callable[[Api], Awaitable[Sequence[str]]]]] = {

@@ -53,7 +53,7 @@ def change(context: Context) -> None:
 
 async def _is_scheduled(context: Context, address: str) -> bool:
     async def addresses(_: Context, api: Api) -> list[str]:
-        known = (await api.call("GetBackupStatus")).get("destinations", ())
+        known = (await api.call_by_name("GetBackupStatus")).get("destinations", ())
         return [each["destination"] for each in known]
 
     try:
@@ -97,7 +97,7 @@ async def _through_node(context: Context, api: Api) -> None:
     async def apply(passphrase: str, is_generated: bool) -> None:
         field = "generatedPassphrase" if is_generated else "passphrase"
         request = {"destination": address, field: passphrase}
-        await api.call("ChangeBackupPassphrase", request, named=False)
+        await api.call_by_name("ChangeBackupPassphrase", request, named=False)
 
     if await _change(context, apply):
         print(printable(f"Type it back with: garage-lite backup confirm {shlex.quote(address)}"))

@@ -101,7 +101,9 @@ def _given_rotation(context: Context) -> Json:
 
 
 async def _turn_off(api: Api, address: str | None) -> None:
-    await api.call("SetBackupSchedule", {"remove": True, "destination": address}, named=False)
+    await api.call_by_name(
+        "SetBackupSchedule", {"remove": True, "destination": address}, named=False
+    )
     if address is None:
         print("Scheduled backups are off. The folder keeps its last backup.")
     else:
@@ -128,12 +130,12 @@ async def set_destination(context: Context, api: Api, request: Json) -> Json:
     if address.startswith("/") and "intervalSeconds" in request:
         request["folder"] = request.pop("destination")  # which an older node understands too
     try:
-        found = await api.call("SetBackupSchedule", request, named=False)
+        found = await api.call_by_name("SetBackupSchedule", request, named=False)
     except CommandFailed as error:
         if passphrase or getattr(error.__cause__, "code", None) != "PassphraseRequired":
             raise
         request["passphrase"] = ask_passphrase(address)
-        found = await api.call("SetBackupSchedule", request, named=False)
+        found = await api.call_by_name("SetBackupSchedule", request, named=False)
     if found.get("usedGeneratedPassphrase"):
         show_passphrase(generated)
         quoted = shlex.quote(address)
@@ -153,7 +155,7 @@ async def confirm(context: Context, api: Api) -> None:
     address = address_of(context.values["dest"])
     typed = given_passphrase(context) or ask_passphrase(address)
     request = {"destination": address, "passphrase": typed}
-    await api.call("ConfirmBackupPassphrase", request, named=False)
+    await api.call_by_name("ConfirmBackupPassphrase", request, named=False)
     print("The passphrase is correct.")
 
 
@@ -162,7 +164,7 @@ async def end_trial(context: Context, api: Api) -> None:
         "This node will write to the original's backups and act in its name. Stop the original for"
         " good, and add --yes to confirm."
     )
-    await api.call("EndTrialRestore", named=False)
+    await api.call_by_name("EndTrialRestore", named=False)
     print("Restart the node. It then continues the backups, and everything else is on again.")
 
 
@@ -201,7 +203,7 @@ async def resume(context: Context, api: Api) -> None:
 async def _set_paused(context: Context, api: Api, operation: str) -> list[str]:
     text = context.values["dest"]
     request = None if text is None else {"destination": address_of(text)}
-    found = await api.call(operation, request, named=False)
+    found = await api.call_by_name(operation, request, named=False)
     return [each["destination"] for each in ([request] if request else found["destinations"])]
 
 
@@ -221,7 +223,7 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
             report(_progress_of(progress))
 
     request = None if address is None else {"destination": address}
-    first: Json = await api.call(operation, request, named=False)
+    first: Json = await api.call_by_name(operation, request, named=False)
     for each in first.get("destinations", ()):
         if address is None and each.get("pausedAt"):
             print_warning(f"{each['destination']} is left out, because it is paused.")
@@ -229,7 +231,7 @@ async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json
         last: Json = await follow(
             first,
             is_running,
-            lambda _: api.call("GetBackupStatus"),
+            lambda _: api.call_by_name("GetBackupStatus"),
             lambda status: show(report, status),
             pause=0.25,
             unreachable="{}. See `garage-lite backup status` when the node is back.",
@@ -266,7 +268,7 @@ async def verify_on_node(context: Context, api: Api) -> None:
 
 async def list_on_node(context: Context, api: Api) -> None:
     request = {"destination": address_of(context.values["dest"])}
-    print_generations(await api.call("ListBackupGenerations", request, named=False))
+    print_generations(await api.call_by_name("ListBackupGenerations", request, named=False))
 
 
 def _progress_of(shown: Json) -> Progress:
@@ -276,7 +278,7 @@ def _progress_of(shown: Json) -> Progress:
 
 
 async def status(context: Context, api: Api) -> int:
-    found = await api.call("GetBackupStatus")
+    found = await api.call_by_name("GetBackupStatus")
     _print_status(found)
     return _exit_code(found)
 

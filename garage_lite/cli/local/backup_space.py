@@ -87,7 +87,9 @@ async def estimate(api: Api, leave_out: Sequence[str] = ()) -> Json | None:
     """Return None if the node is older, or its cluster can't count now, since this is only advice.
     With buckets to leave out, raise CommandFailed instead, as for an unknown name."""
     try:
-        found: Json = await api.call("GetBackupEstimate", {"leaveOut": [*leave_out]}, named=False)
+        found: Json = await api.call_by_name(
+            "GetBackupEstimate", {"leaveOut": [*leave_out]}, named=False
+        )
     except CommandFailed as error:
         if leave_out:
             raise

@@ -24,13 +24,13 @@ from garage_lite.services.backup.settings import saved_files
 
 async def list_keys(context: Context, api: Api) -> int:
     """Print the keys. The exit code is 1 if a key is missing or the key file can't be used."""
-    found = await api.call("ListClusterKeys")
+    found = await api.call_by_name("ListClusterKeys")
     _print(found)
     return int(bool(found["fileError"]) or any(key["isMissing"] for key in found["keys"]))
 
 
 async def rotate(context: Context, api: Api) -> None:
-    found = await api.call("RotateClusterKey", named=False)
+    found = await api.call_by_name("RotateClusterKey", named=False)
     print(f"New objects are encrypted with cluster key {found['keys'][0]['id']}.")
     print("Existing objects keep their key, which stays on the nodes.")
     print('If that key was exposed, follow "If it was exposed" on the manual\'s page "Encryption".')
@@ -40,7 +40,7 @@ async def rotate(context: Context, api: Api) -> None:
 async def import_keys(context: Context, api: Api) -> None:
     keys = await asyncio.to_thread(_read_keys, context, context.values["file"])
     request = {"keyFile": encode_key_file(keys).decode()}
-    found = await api.call("ImportClusterKeys", request, named=False)
+    found = await api.call_by_name("ImportClusterKeys", request, named=False)
     for key in found["keys"]:
         if key["id"] in keys:
             print(f"Imported cluster key {key['id']}.")
@@ -52,7 +52,7 @@ async def give_up(context: Context, api: Api) -> None:
         "Objects that were encrypted with this key stay unreadable, and the next backup"
         " replaces one that may still hold it. Pass --yes if it is lost for good."
     )
-    await api.call("GiveUpClusterKey", {"id": context.values["id"]}, named=False)
+    await api.call_by_name("GiveUpClusterKey", {"id": context.values["id"]}, named=False)
     print("The key is no longer reported as missing. Its objects stay unreadable.")
 
 

@@ -49,7 +49,7 @@ async def invite(context: Context, api: Api) -> None:
     request = {"name": values["name"], "space": _space(values["space"])}
     if (duration := values["expires_in"]) is not None:
         request["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
-    made = await api.call("InviteFriend", request, named=False)
+    made = await api.call_by_name("InviteFriend", request, named=False)
     if made["isLocalOnly"]:
         print(
             f"Warning: The code holds only local addresses ({', '.join(made['addresses'])}), so it"
@@ -85,7 +85,7 @@ async def add(context: Context, api: Api) -> None:
         raise CommandFailed("--leave-out needs a backup. Give it to `backup schedule` later.")
     found = await estimate(api, values["leave_out"])
     request = {"code": code.encode(), "name": values["name"], "space": space}
-    friend = await api.call("AddFriend", request, named=False)
+    friend = await api.call_by_name("AddFriend", request, named=False)
     name, there = friend["name"], friend["there"]
     print(f"{name} is now a friend of this box.")
     if space:
@@ -110,7 +110,7 @@ async def add(context: Context, api: Api) -> None:
 
 
 async def _recovery_code(api: Api, name: str) -> str:
-    found = await api.call("GetFriendRecoveryCode", {"name": name}, named=False)
+    found = await api.call_by_name("GetFriendRecoveryCode", {"name": name}, named=False)
     return str(found["recoveryCode"])
 
 
@@ -128,7 +128,7 @@ def _usage(status: Json | None) -> tuple[str, str]:
 
 
 async def list_friends(context: Context, api: Api) -> None:
-    friends = await api.call("ListFriends", named=False)
+    friends = await api.call_by_name("ListFriends", named=False)
     if not friends:
         print("This box has no friends. See `garage-lite friend invite --help`.")
         return
@@ -148,7 +148,7 @@ async def remove(context: Context, api: Api) -> None:
         " Add --yes to confirm."
     )
     request = {"name": values["name"], "deleteBackup": values["delete_backup"]}
-    removed = await api.call("RemoveFriend", request, named=False)
+    removed = await api.call_by_name("RemoveFriend", request, named=False)
     print(f"{removed['name']} is no longer a friend of this box.")
     if removed["keptBucket"] is not None:
         print(
@@ -160,10 +160,10 @@ async def remove(context: Context, api: Api) -> None:
 async def _copy(context: Context, api: Api, kind: str) -> tuple[str, str]:
     """Run an "import" or an "export" on the node. Return the friend's name and the size."""
     request = {"name": context.values["name"], "folder": absolute_path(context.values["dir"])}
-    friend = await api.call(f"{kind.title()}FriendBackup", request, 600.0, named=False)
+    friend = await api.call_by_name(f"{kind.title()}FriendBackup", request, 600.0, named=False)
 
     async def refresh(_: Json) -> Json:
-        for each in await api.call("ListFriends", named=False):
+        for each in await api.call_by_name("ListFriends", named=False):
             if each["name"] == friend["name"] and each[kind] is not None:
                 return dict(each[kind])
         raise CommandFailed(f"The {kind} was interrupted. Run it again to continue.")
@@ -189,7 +189,9 @@ async def export_backup(context: Context, api: Api) -> None:
 
 
 async def cancel(context: Context, api: Api) -> None:
-    friend = await api.call("CancelFriendCopy", {"name": context.values["name"]}, named=False)
+    friend = await api.call_by_name(
+        "CancelFriendCopy", {"name": context.values["name"]}, named=False
+    )
     copies = [friend[kind] for kind in ("import", "export") if friend[kind]]
     if any(each["isRunning"] for each in copies):
         print("The copy is waiting for a disk, and ends when that responds.")

@@ -28,7 +28,7 @@ PHRASE_VARIABLE: Final = "GARAGE_LITE_RECOVERY_PHRASE"
 async def create(context: Context, api: Api) -> None:
     """Write the kit to a file that only its owner can read, and print the phrase. It is shown only
     once."""
-    made = await api.call("CreateRecoveryKit")
+    made = await api.call_by_name("CreateRecoveryKit")
     path = await asyncio.to_thread(
         _write, context.values["output"] or _unused_name(made["fileName"]), made["kit"]
     )
@@ -40,7 +40,7 @@ async def create(context: Context, api: Api) -> None:
     print(f"\n{made.get('scope', 'The kit is not a backup of your files.')}")
     if made.get("clusterKeyIds"):
         print("It also holds the cluster key, without which encrypted objects cannot be read.")
-        await api.call("MarkClusterKeysSaved", {"ids": made["clusterKeyIds"]})
+        await api.call_by_name("MarkClusterKeysSaved", {"ids": made["clusterKeyIds"]})
 
 
 def _unused_name(name: str) -> str:

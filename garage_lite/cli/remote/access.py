@@ -26,18 +26,20 @@ async def policy(context: Context, api: Api) -> None:
     values = context.values
     if values["set"] is not None and values["delete"]:
         raise CommandFailed("--set and --delete cannot be combined")
-    target = {"bucketId": (await api.find_bucket(values["bucket"]))["id"]}
+    target = {"bucketId": (await api.untyped_find_bucket(values["bucket"]))["id"]}
     if values["set"] is not None:
-        bucket = await api.call("SetBucketPolicy", target | {"policy": read_policy(values["set"])})
+        bucket = await api.call_by_name(
+            "SetBucketPolicy", target | {"policy": read_policy(values["set"])}
+        )
         print("The bucket policy is set.")
         if bucket.get("anonymousPolicy"):
             print("It applies only to anonymous requests. See `garage-lite bucket compatibility`.")
         print_public_access(bucket)
     elif values["delete"]:
-        await api.call("DeleteBucketPolicy", target)
+        await api.call_by_name("DeleteBucketPolicy", target)
         print("The bucket has no policy now.")
     else:
-        text = (await api.call("GetBucketPolicy", target))["policy"]
+        text = (await api.call_by_name("GetBucketPolicy", target))["policy"]
         if text is None:
             raise CommandFailed("The bucket has no policy.")
         print(printable_policy(text).rstrip())
@@ -85,10 +87,10 @@ async def switch_setting(context: Context, api: Api, operation: str, off: str = 
     values = context.values
     if values["enable"] and values[off]:
         raise CommandFailed(f"--enable and --{off} cannot be combined")
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     if values["enable"] or values[off]:
         wanted = {"bucketId": bucket["id"], "enabled": bool(values["enable"])}
-        bucket = await api.call(operation, wanted)
+        bucket = await api.call_by_name(operation, wanted)
     return bucket
 
 
@@ -100,7 +102,7 @@ async def compatibility(context: Context, api: Api) -> None:
         if (is_on := _on_or_off(context, name)) is not None
     }
     any_origin = _on_or_off(context, "any-origin")
-    bucket = await api.find_bucket(context.values["bucket"])
+    bucket = await api.untyped_find_bucket(context.values["bucket"])
     if any_origin is not None:
         if bucket.get("corsRules") and not allows_any_origin(bucket):
             raise CommandFailed(
@@ -108,7 +110,7 @@ async def compatibility(context: Context, api: Api) -> None:
             )
         body["corsRules"] = cors_json(for_any_origin(credentials=True)) if any_origin else []
     if body:
-        bucket = await api.call("UpdateBucket", {"id": bucket["id"], "body": body})
+        bucket = await api.call_by_name("UpdateBucket", {"id": bucket["id"], "body": body})
     print_table(compatibility_rows(bucket))
 
 

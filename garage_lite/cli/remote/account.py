@@ -22,7 +22,7 @@ _REVIEW: Final = (
 
 async def list_accounts(context: Context, api: Api) -> None:
     rows: list[Row] = [("Name", "Role", "State", "Second factor", "Access")]
-    for each in await api.call("ListAccounts"):
+    for each in await api.call_by_name("ListAccounts"):
         places = [*map(_place, each["grants"]), *["(policy)"] * each["hasPolicy"]]
         access = "(everything)" if each["administrator"] else ", ".join(places)
         rows.append(
@@ -94,7 +94,7 @@ async def _change(
         raise CommandFailed("Give one of these: BUCKET[/FOLDER], --create-bucket or --admin.")
     if path is not None:
         name, _, folder = path.removeprefix("s3://").lstrip("/").partition("/")
-        fields = {"bucketId": (await api.find_bucket(name))["id"], "folder": folder}
+        fields = {"bucketId": (await api.untyped_find_bucket(name))["id"], "folder": folder}
         fields |= _keeping(context)
         operation = "AllowBucketAccount" if enabled else "DenyBucketAccount"
         account = await _call(context, api, operation, access=next(iter(level), None), **fields)
@@ -150,7 +150,7 @@ async def policy(context: Context, api: Api) -> None:
 async def key_policy(context: Context, api: Api) -> None:
     change, key = _policy_change(context), await find_key(api, context.values["key"])
     if change:
-        key = await api.call("UpdateKey", {"id": key["accessKeyId"], "body": change})
+        key = await api.call_by_name("UpdateKey", {"id": key["accessKeyId"], "body": change})
     _print_policy(key, is_changed=bool(change))
 
 
@@ -177,7 +177,7 @@ def _print_policy(holder: dict[str, Any], *, is_changed: bool) -> None:
 
 
 async def _call(context: Context, api: Api, operation: str, **fields: Any) -> Any:
-    return await api.call(operation, {"name": context.values["name"], **fields})
+    return await api.call_by_name(operation, {"name": context.values["name"], **fields})
 
 
 def _keeping(context: Context) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from garage_lite.core.text.normalize import printable
 
 
 async def list_tokens(context: Context, api: Api) -> None:
-    tokens = await api.call("ListAdminTokens")
+    tokens = await api.call_by_name("ListAdminTokens")
     rows: list[Row] = [("ID", "Created", "Name", "Expiration", "Scope")]
     for token in sorted(tokens, key=lambda token: token["created"] or ""):
         expired = token["expired"]
@@ -37,7 +37,7 @@ async def create(context: Context, api: Api) -> None:
         body["name"] = context.values["name"]
     if context.values["scope"] is not None:
         body["scope"] = _names(context.values["scope"])
-    token = await api.call("CreateAdminToken", body)
+    token = await api.call_by_name("CreateAdminToken", body)
     if context.values["quiet"]:
         print(token["secretToken"])
         return
@@ -63,12 +63,12 @@ async def delete(context: Context, api: Api) -> None:
     context.require_yes(
         f"Add the --yes flag to delete API token `{printable(token['name'])}` ({token['id']})"
     )
-    await api.call("DeleteAdminToken", {"id": token["id"]})
+    await api.call_by_name("DeleteAdminToken", {"id": token["id"]})
     print("Admin API token has been deleted.")
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    tokens = await api.call("ListAdminTokens")
+    tokens = await api.call_by_name("ListAdminTokens")
     await delete_all_expired(context, api, tokens, "AdminToken", "token", "admin API tokens")
 
 
@@ -89,12 +89,14 @@ def _names(text: str) -> list[str]:
 
 async def _find(context: Context, api: Api) -> dict[str, Any]:
     """Look up a token by id, name or prefix."""
-    token: dict[str, Any] = await api.call("GetAdminTokenInfo", {"search": context.values["token"]})
+    token: dict[str, Any] = await api.call_by_name(
+        "GetAdminTokenInfo", {"search": context.values["token"]}
+    )
     return token
 
 
 async def _update(api: Api, token: dict[str, Any], body: dict[str, Any]) -> None:
-    _print_token(await api.call("UpdateAdminToken", {"id": token["id"], "body": body}))
+    _print_token(await api.call_by_name("UpdateAdminToken", {"id": token["id"], "body": body}))
 
 
 def _print_token(token: dict[str, Any]) -> None:

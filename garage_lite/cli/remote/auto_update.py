@@ -13,12 +13,12 @@ from garage_lite.web.i18n import translate
 
 
 async def status(context: Context, api: Api) -> int:
-    return _print_status(await api.on_node("GetUpdateStatus"))
+    return _print_status(await api.untyped_on_node("GetUpdateStatus"))
 
 
 async def set_mode(context: Context, api: Api) -> int:
     body = {"mode": context.values["mode"]}
-    found = await api.on_nodes("SetUpdateSettings", context.values["all_nodes"], body)
+    found = await api.untyped_on_nodes("SetUpdateSettings", context.values["all_nodes"], body)
     for node, each in found["success"].items():
         print(f"{node[:16]}: {translate('en', 'update.mode_' + each['mode'])}")
     for node, error in found["error"].items():
@@ -31,14 +31,14 @@ async def check(context: Context, api: Api) -> int:
 
 
 async def install(context: Context, api: Api) -> int:
-    before = await api.on_node("GetUpdateStatus")
+    before = await api.untyped_on_node("GetUpdateStatus")
     found = await _checked(api)
     # The error may also be that of an earlier download, which the owner is now repeating.
     has_failed = found["error"] and found["checkedAt"] == before["checkedAt"]
     if has_failed or found["available"] is None:
         return _print_status(found)
     version = found["available"]["version"]
-    await api.on_node(
+    await api.untyped_on_node(
         "InstallUpdate", {"version": version, "noWayBack": context.values["no_way_back"]}
     )
     print(f"The node will install version {version}. See `garage-lite auto-update status`.")
@@ -47,9 +47,9 @@ async def install(context: Context, api: Api) -> int:
 
 async def _checked(api: Api) -> Any:
     return await follow(
-        await api.on_node("CheckForUpdate"),
+        await api.untyped_on_node("CheckForUpdate"),
         lambda found: found["checking"],
-        lambda _: api.on_node("GetUpdateStatus"),
+        lambda _: api.untyped_on_node("GetUpdateStatus"),
     )
 
 

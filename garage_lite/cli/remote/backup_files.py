@@ -34,15 +34,15 @@ def _generation(context: Context) -> dict[str, Any]:
 async def _listing(api: Api, request: dict[str, Any]) -> Any:
     """Call BrowseBackup, and wait for as long as the node reads the backup."""
     try:
-        found = await api.call("BrowseBackup", {**request, "poll": True}, named=False)
+        found = await api.call_by_name("BrowseBackup", {**request, "poll": True}, named=False)
     except CommandFailed as error:
         if "unknown fields: poll" not in str(error):
             raise
-        return await api.call("BrowseBackup", request, named=False)  # an earlier release
+        return await api.call_by_name("BrowseBackup", request, named=False)  # an earlier release
     if found.get("isPending"):
         print(_PENDING, file=sys.stderr, flush=True)
     while found.get("isPending"):
-        found = await api.call("BrowseBackup", {**request, "poll": True}, named=False)
+        found = await api.call_by_name("BrowseBackup", {**request, "poll": True}, named=False)
     return found
 
 
@@ -97,7 +97,7 @@ async def restore_files(context: Context, api: Api) -> None:
     )
     request |= {"to": found["madeAt"], "bucketId": target}
     request |= {option: values[option] for option in ("key", "prefix", "overwrite")}
-    job = await api.call("RestoreFromBackup", request, named=False)
+    job = await api.call_by_name("RestoreFromBackup", request, named=False)
     job = await wait_for_job(
         api,
         "ListBackupRestores",
@@ -105,7 +105,9 @@ async def restore_files(context: Context, api: Api) -> None:
         _progress_text,
         logged=True,
         unreachable="{}. The node continues the restore when it is running.",
-        cancel=partial(api.call, "CancelBackupRestore", {"bucketId": target, "id": job["id"]}),
+        cancel=partial(
+            api.call_by_name, "CancelBackupRestore", {"bucketId": target, "id": job["id"]}
+        ),
         interrupted="\nThe job was stopped. Run the command again to finish it.",
     )
     tallies = [("Restored", job["restored"]), ("Different here, and kept", job["kept"])]
@@ -133,11 +135,11 @@ def _progress_text(job: dict[str, Any]) -> str:
 async def _target_bucket(api: Api, name: str, saved_id: str | None) -> str:
     """Return the bucket that was backed up if it exists, else the one with the name, or a new
     one."""
-    buckets = await api.list_all("ListBuckets")
+    buckets = await api.untyped_list_all("ListBuckets")
     same = [each for each in buckets if each["id"] == saved_id]
     for each in same or [each for each in buckets if name in (each["id"], *each["globalAliases"])]:
         return str(each["id"])
-    created = await api.call("CreateBucket", {"globalAlias": name}, named=False)
+    created = await api.call_by_name("CreateBucket", {"globalAlias": name}, named=False)
     print(
         printable(f"Created the bucket {name}, with default settings. No key has access to it yet.")
     )

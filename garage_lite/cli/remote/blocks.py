@@ -12,7 +12,7 @@ from garage_lite.cli.shell.tables import Row, age, print_table, short_id
 
 async def block_errors(context: Context, api: Api) -> None:
     rows: list[Row] = [("Hash", "RC", "Errors", "Last error", "Next try")]
-    for error in await api.on_node("ListBlockErrors", node=context.values["node"]):
+    for error in await api.untyped_on_node("ListBlockErrors", node=context.values["node"]):
         wait = error["nextTryInSecs"]
         rows.append(
             (
@@ -31,12 +31,14 @@ async def block_retry(context: Context, api: Api) -> None:
     if context.values["all"] == bool(hashes):
         raise CommandFailed("Please specify block hashes or --all (not both)")
     body = {"blockHashes": hashes} if hashes else {"all": True}
-    count = (await api.on_node("RetryBlockResync", body, node=context.values["node"]))["count"]
+    count = (await api.untyped_on_node("RetryBlockResync", body, node=context.values["node"]))[
+        "count"
+    ]
     print(f"{count} blocks returned in queue for a retry now (check logs to see results)")
 
 
 async def block_info(context: Context, api: Api) -> None:
-    info = await api.on_node("GetBlockInfo", {"blockHash": context.values["hash"]})
+    info = await api.untyped_on_node("GetBlockInfo", {"blockHash": context.values["hash"]})
     print("==== BLOCK INFORMATION ====")
     print_table([("Block hash:", info["blockHash"]), ("Refcount:", str(info["refcount"]))])
     print("\n==== REFERENCES TO THIS BLOCK ====")
@@ -77,7 +79,7 @@ async def block_purge(context: Context, api: Api) -> None:
         " offline still has them. First switch all nodes on and run `garage-lite block"
         " retry-now --all`. Pass the --yes flag to confirm block purge operation."
     )
-    done = await api.on_node("PurgeBlocks", context.values["hash"])
+    done = await api.untyped_on_node("PurgeBlocks", context.values["hash"])
     print(
         f"Purged {done['blocksPurged']} blocks: deleted {done['blockRefsPurged']} block refs,"
         f" {done['versionsDeleted']} versions, {done['objectsDeleted']} objects,"

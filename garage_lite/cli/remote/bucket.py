@@ -292,7 +292,7 @@ def _describe_fields(found: dict[str, Any], *phrases: tuple[str, str]) -> str:
 
 async def list_buckets(context: Context, api: Api) -> None:
     rows: list[Row] = [("ID", "Created", "Global aliases", "Local aliases")]
-    buckets = await api.list_all("ListBuckets")
+    buckets = await api.untyped_list_all("ListBuckets")
     for bucket in sorted(buckets, key=lambda bucket: bucket.get("created") or ""):
         local = [f"{a['accessKeyId']}:{a['alias']}" for a in bucket["localAliases"]]
         names = first_of(bucket["globalAliases"]), first_of(local)
@@ -301,16 +301,16 @@ async def list_buckets(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    print_bucket(await api.find_bucket(context.values["bucket"]))
+    print_bucket(await api.untyped_find_bucket(context.values["bucket"]))
 
 
 async def create(context: Context, api: Api) -> None:
-    print_bucket(await api.call("CreateBucket", {"globalAlias": context.values["bucket"]}))
+    print_bucket(await api.call_by_name("CreateBucket", {"globalAlias": context.values["bucket"]}))
 
 
 async def delete(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await api.find_bucket(name)
+    bucket = await api.untyped_find_bucket(name)
     if any(alias != name for alias in bucket["globalAliases"]):
         raise CommandFailed(
             f"Bucket {name} still has other global aliases. Use `garage-lite bucket unalias` to "
@@ -325,7 +325,7 @@ async def delete(context: Context, api: Api) -> None:
         print(f"About to delete bucket {bucket['id']}.")
         raise CommandFailed("Add --yes flag to really perform this operation")
     try:
-        await api.call("DeleteBucket", {"id": bucket["id"]})
+        await api.call_by_name("DeleteBucket", {"id": bucket["id"]})
     except CommandFailed as error:
         if bucket["objects"] or "versioning" not in bucket or "BucketNotEmpty" not in str(error):
             raise
@@ -337,20 +337,20 @@ async def delete(context: Context, api: Api) -> None:
 
 
 async def alias(context: Context, api: Api) -> None:
-    bucket = await api.find_bucket(context.values["bucket"])
+    bucket = await api.untyped_find_bucket(context.values["bucket"])
     body = {"bucketId": bucket["id"]}
     if context.values["local"] is None:
         body["globalAlias"] = context.values["new_name"]
     else:
         key = await find_key(api, context.values["local"])
         body |= {"localAlias": context.values["new_name"], "accessKeyId": key["accessKeyId"]}
-    print_bucket(await api.call("AddBucketAlias", body))
+    print_bucket(await api.call_by_name("AddBucketAlias", body))
 
 
 async def unalias(context: Context, api: Api) -> None:
     name = context.values["name"]
     if context.values["local"] is None:
-        bucket = await api.call("GetBucketInfo", {"globalAlias": name})
+        bucket = await api.call_by_name("GetBucketInfo", {"globalAlias": name})
         body = {"bucketId": bucket["id"], "globalAlias": name}
     else:
         key = await find_key(api, context.values["local"])
@@ -358,7 +358,7 @@ async def unalias(context: Context, api: Api) -> None:
         if not mine:
             raise CommandFailed(f"No bucket called {name} in namespace of key {key['accessKeyId']}")
         body = {"bucketId": mine[0]["id"], "localAlias": name, "accessKeyId": key["accessKeyId"]}
-    print_bucket(await api.call("RemoveBucketAlias", body))
+    print_bucket(await api.call_by_name("RemoveBucketAlias", body))
 
 
 async def allow(context: Context, api: Api) -> None:
@@ -371,7 +371,7 @@ async def deny(context: Context, api: Api) -> None:
 
 async def _permit(context: Context, api: Api, operation: str) -> None:
     values = context.values
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     key = await find_key(api, values["key"])
     body: dict[str, Any] = {
         "bucketId": bucket["id"],
@@ -382,7 +382,7 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
         if not values["write"] or values["owner"]:
             raise CommandFailed("--keep-versions needs --write, and can't limit an owner.")
         body["permissions"]["permanentDelete"] = False
-    bucket = await api.call(operation, body)
+    bucket = await api.call_by_name(operation, body)
     print_bucket(bucket)
     presets = bucket.get("presetKeys", [])
     if any(preset["accessKeyId"] == key["accessKeyId"] for preset in presets):
@@ -403,7 +403,7 @@ async def website(context: Context, api: Api) -> None:
     others = any(values[name] for name in ("allow", "index_document", "error_document"))
     if values["allow"] == values["deny"] and (others or not body):
         raise CommandFailed("You must specify exactly one flag, either --allow or --deny")
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     if values["deny"]:
         body["websiteAccess"] = {"enabled": False}
     elif values["allow"]:
@@ -413,7 +413,7 @@ async def website(context: Context, api: Api) -> None:
             "indexDocument": values["index_document"] or "index.html",
             "errorDocument": values["error_document"] or before.get("errorDocument"),
         }
-    print_bucket(await api.call("UpdateBucket", {"id": bucket["id"], "body": body}))
+    print_bucket(await api.call_by_name("UpdateBucket", {"id": bucket["id"], "body": body}))
 
 
 def _seconds(text: str) -> int:
@@ -438,9 +438,9 @@ async def set_quotas(context: Context, api: Api) -> None:
         quotas["maxSize"] = _limit(values["max_size"], parse_size, "Invalid size specified: ")
     if values["max_objects"] is not None:
         quotas["maxObjects"] = _limit(values["max_objects"], parse_count, "Invalid number: ")
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     body = {"id": bucket["id"], "body": {"quotas": {**bucket["quotas"], **quotas}}}
-    print_bucket(await api.call("UpdateBucket", body))
+    print_bucket(await api.call_by_name("UpdateBucket", body))
 
 
 def _limit(text: str, parse: Callable[[str], int], prefix: str) -> int | None:
@@ -459,13 +459,15 @@ async def encryption(context: Context, api: Api) -> None:
     wanted = {"enabled": bool(values["enable"])}
     if values["new_buckets"]:
         if changes:
-            await api.call("SetNewBucketEncryption", wanted)
-        enabled = (await api.call("GetNewBucketEncryption"))["enabled"]
+            await api.call_by_name("SetNewBucketEncryption", wanted)
+        enabled = (await api.call_by_name("GetNewBucketEncryption"))["enabled"]
         print(f"Default encryption of new buckets: {'enabled' if enabled else 'disabled'}")
     else:
-        bucket = await api.find_bucket(values["bucket"])
+        bucket = await api.untyped_find_bucket(values["bucket"])
         if changes:
-            bucket = await api.call("SetBucketEncryption", {"bucketId": bucket["id"], **wanted})
+            bucket = await api.call_by_name(
+                "SetBucketEncryption", {"bucketId": bucket["id"], **wanted}
+            )
         print(f"Default encryption: {'enabled' if bucket.get('encryption') else 'disabled'}")
     if changes:
         print(f"Existing {'buckets' if values['new_buckets'] else 'objects'} are not changed.")
@@ -482,19 +484,19 @@ async def cleanup_uploads(context: Context, api: Api) -> None:
 
     async def clean(bucket: str) -> str:
         body = {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
-        deleted = (await api.call("CleanupIncompleteUploads", body))["uploadsDeleted"]
+        deleted = (await api.call_by_name("CleanupIncompleteUploads", body))["uploadsDeleted"]
         return f"{short_id(bucket)}: {deleted or 'no'} uploads deleted"
 
     names = [(name,) for name in context.values["bucket"]]
-    buckets = [(found["id"],) async for found in map_bounded(api.find_bucket, names)]
+    buckets = [(found["id"],) async for found in map_bounded(api.untyped_find_bucket, names)]
     async for line in map_bounded(clean, buckets):
         print(line)
 
 
 async def inspect_object(context: Context, api: Api) -> None:
-    bucket = await api.find_bucket(context.values["bucket"])
+    bucket = await api.untyped_find_bucket(context.values["bucket"])
     body = {"bucketId": bucket["id"], "key": context.values["object"]}
-    found = await api.call("InspectObject", body)
+    found = await api.call_by_name("InspectObject", body)
     for version in found["versions"]:
         print("==== OBJECT VERSION ====")
         _print_version(found, version)

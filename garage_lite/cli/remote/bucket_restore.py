@@ -32,10 +32,12 @@ Job = dict[str, Any]
 async def restore(context: Context, api: Api) -> None:
     values = context.values
     to = _time("--to", values["to"])
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     request = {"bucketId": bucket["id"], "to": to, "prefix": values["prefix"]}
     try:
-        job = await api.call("RestoreBucket", {**request, "confirm": values["yes"]}, named=False)
+        job = await api.call_by_name(
+            "RestoreBucket", {**request, "confirm": values["yes"]}, named=False
+        )
     except CommandFailed as error:
         raise CommandFailed(f"cannot restore to {format_time(to)}: {error}") from error
     job = await _follow(api, values["bucket"], job)
@@ -53,14 +55,16 @@ async def restore(context: Context, api: Api) -> None:
 
 async def status(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await api.find_bucket(name)
-    jobs = await api.call("ListBucketRestores", {"bucketId": bucket["id"]})
+    bucket = await api.untyped_find_bucket(name)
+    jobs = await api.call_by_name("ListBucketRestores", {"bucketId": bucket["id"]})
     running = [job for job in jobs if job["state"] == "running"]
     if context.values["cancel"]:
         if not running:
             raise CommandFailed("No restore of this bucket is running on this node.")
         for job in running:
-            await api.call("CancelBucketRestore", {"bucketId": bucket["id"], "id": job["id"]})
+            await api.call_by_name(
+                "CancelBucketRestore", {"bucketId": bucket["id"], "id": job["id"]}
+            )
         for job in running:
             print(f"\nState: {(await _follow(api, name, job))['state']}")
         return
@@ -102,9 +106,9 @@ async def purge_writes(context: Context, api: Api) -> None:
     request = {"accessKeyId": key, "allKeys": values["all_keys"]}
     request["after"] = _time("--after", values["after"])
     request["before"] = None if values["before"] is None else _time("--before", values["before"])
-    request["bucketId"] = (await api.find_bucket(name))["id"]
+    request["bucketId"] = (await api.untyped_find_bucket(name))["id"]
     operation = "PurgeBucketWrites" if values["yes"] else "PreviewBucketPurge"
-    job = await api.call(operation, request, named=False)
+    job = await api.call_by_name(operation, request, named=False)
     print(f"==== {'PREVIEW' if job['preview'] else 'PURGE'} ====")
     rows: list[Row] = [("Bucket:", name), ("Written by:", key or "any key, or the console")]
     for title, time in (("After:", job["after"]), ("Before:", job["before"])):
@@ -116,7 +120,7 @@ async def purge_writes(context: Context, api: Api) -> None:
         job,
         lambda job: f"{format_count(job['examined'], 'version')} examined",
         cancel=partial(
-            api.call, "CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]}
+            api.call_by_name, "CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]}
         ),
         interrupted="\nThe job was stopped. Run the command again to finish it.",
     )
@@ -190,7 +194,7 @@ async def wait_for_job(
 
 
 async def _refresh(api: Api, listing: str, job: Job) -> Job:
-    jobs: list[Job] = await api.call(listing, {"bucketId": job["bucketId"]})
+    jobs: list[Job] = await api.call_by_name(listing, {"bucketId": job["bucketId"]})
     for found in jobs:
         if found["id"] == job["id"]:
             return found

@@ -158,7 +158,7 @@ async def node_reports(context: Context) -> list[disk_jobs.DiskJob] | None:
     """Return the node's own jobs, or None while it does not run."""
 
     async def ask(_: Context, api: Api) -> Any:
-        return (await api.on_node("GetDiskJobs"))["jobs"]
+        return (await api.untyped_on_node("GetDiskJobs"))["jobs"]
 
     try:  # garage.toml may have changed since `context` has read it.
         return list(await with_node(ask, Context(context.values, context.environ)))

@@ -45,7 +45,7 @@ async def remove(context: Context, api: Api) -> int:
     values = context.values
     require_confirmation(context)
     body = {"disk": values["disk"], "target": values["to"], "gone": values["gone"]}
-    job = await api.on_node("RemoveDisk", body, node=values["node"])
+    job = await api.untyped_on_node("RemoveDisk", body, node=values["node"])
     if values["no_wait"] and _is_running(job):
         print(f"Emptying {printable(job['path'])}. `garage-lite disk status` shows the progress.")
         return 0
@@ -56,7 +56,7 @@ async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = di
     """Wait for the end of a job, print its outcome and return the exit code."""
 
     async def refresh(last: DiskJob) -> DiskJob:
-        jobs = (await api.on_node("GetDiskJobs", node=node))["jobs"]
+        jobs = (await api.untyped_on_node("GetDiskJobs", node=node))["jobs"]
         if (found := next((each for each in jobs if each["disk"] == last["disk"]), None)) is None:
             raise CommandFailed("The node no longer knows the job")
         return dict(found)
@@ -80,13 +80,13 @@ def exit_code(job: DiskJob) -> int:
 
 async def cancel(context: Context, api: Api) -> int:
     body = {"disk": context.values["disk"]}
-    await api.on_node("CancelDiskJob", body, node=context.values["node"])
+    await api.untyped_on_node("CancelDiskJob", body, node=context.values["node"])
     print("The disk is used again. What has been copied stays on the other disks.")
     return 0
 
 
 async def status(context: Context, api: Api, amend: Amend = dict) -> int:
-    jobs = (await api.on_node("GetDiskJobs", node=context.values["node"]))["jobs"]
+    jobs = (await api.untyped_on_node("GetDiskJobs", node=context.values["node"]))["jobs"]
     for job in jobs:
         print_job(amend(job))
     if not jobs:
@@ -97,7 +97,7 @@ async def status(context: Context, api: Api, amend: Amend = dict) -> int:
 
 
 async def _rebalance_failure(api: Api, node: str | None) -> str | None:
-    workers = await api.on_node("ListWorkers", {}, node=node)
+    workers = await api.untyped_on_node("ListWorkers", {}, node=node)
     runs = [each for each in workers if each["name"] == "Block rebalance worker"]
     return max(runs, key=lambda each: each["id"]).get("undone") if runs else None
 

@@ -85,7 +85,7 @@ async def _cancel(source: str, context: Context, api: Api) -> int:
     listed = disk_plan.directories(text)[1]
     unlisted = [
         DataDirectory(each["path"])
-        for each in (await api.on_node("ListDisks"))["disks"]
+        for each in (await api.untyped_on_node("ListDisks"))["disks"]
         if "data" in each["roles"]
         and is_within(each["path"], context.values["disk"])
         and each["path"] not in (one.path for one in listed)
@@ -134,7 +134,10 @@ def _path_of(context: Context, name: str) -> str:
     if "/" not in name and not os.path.exists(name):
 
         async def ask(_: Context, api: Api) -> dict[str, str]:
-            return {each["id"]: each["path"] for each in (await api.on_node("ListDisks"))["disks"]}
+            return {
+                each["id"]: each["path"]
+                for each in (await api.untyped_on_node("ListDisks"))["disks"]
+            }
 
         with suppress(GarageLiteError, CommandFailed):
             name = asyncio.run(with_node(ask, context)).get(name, name)
@@ -294,11 +297,11 @@ def _write(path: str, text: str) -> None:
 
 async def _start(plan: DiskPlan, context: Context, api: Api) -> disk_jobs.DiskJob:
     body = {"disk": plan.data, "target": plan.target or None, "gone": context.values["gone"]}
-    return dict(await api.on_node("RemoveDisk", body))
+    return dict(await api.untyped_on_node("RemoveDisk", body))
 
 
 async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int:
-    known = [each["path"] for each in (await api.on_node("ListDisks"))["disks"]]
+    known = [each["path"] for each in (await api.untyped_on_node("ListDisks"))["disks"]]
     if plan.target and plan.target not in known:
         raise CommandFailed(
             f"The node does not use {plan.target} yet. Restart it, and run this command again."
@@ -308,7 +311,7 @@ async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int
         print(f"Emptying {plan.data}. Run this command again to follow the job and to finish it.")
         return 0
     code = await disk_jobs.follow_job(api, job, None, _local_facts(source).amend)
-    jobs = (await api.on_node("GetDiskJobs"))["jobs"]
+    jobs = (await api.untyped_on_node("GetDiskJobs"))["jobs"]
     if any(each["disk"] == job["disk"] and each["state"] == "finished" for each in jobs):
         _edit(source, disk_plan.changes_to_end(Host(), _read(source), plan))
     return code

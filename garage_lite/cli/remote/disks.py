@@ -14,7 +14,7 @@ from garage_lite.units import format_size
 async def list_disks(context: Context, api: Api) -> int:
     """The exit code is 1 if a node did not answer."""
     values = context.values
-    responses = await api.on_nodes("ListDisks", values["all_nodes"], node=values["node"])
+    responses = await api.untyped_on_nodes("ListDisks", values["all_nodes"], node=values["node"])
     reports = _successes(responses)
     rows = [
         _row(report["name"], disk)
@@ -29,7 +29,9 @@ async def list_disks(context: Context, api: Api) -> int:
 
 async def acknowledge(context: Context, api: Api) -> int:
     body = {"disk": context.values["disk"]}
-    _successes(await api.on_nodes("AcknowledgeDisk", False, body, node=context.values["node"]))
+    _successes(
+        await api.untyped_on_nodes("AcknowledgeDisk", False, body, node=context.values["node"])
+    )
     print("The warning returns if the disk has another error, or if SMART reports a worse state.")
     return 0
 

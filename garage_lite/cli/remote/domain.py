@@ -14,7 +14,7 @@ from garage_lite.core.text.normalize import printable, trim, unquote
 
 
 async def status(context: Context, api: Api) -> int:
-    return _print_status(await api.call("GetHttpsStatus"))
+    return _print_status(await api.call_by_name("GetHttpsStatus"))
 
 
 async def set_domain(context: Context, api: Api) -> int:
@@ -39,7 +39,9 @@ async def set_domain(context: Context, api: Api) -> int:
         request["dnsCredentials"] = parse_credentials(read_text(values["dns_credentials"]))
     if values["acme_ca"] is not None:
         request["caCertificate"] = read_text(values["acme_ca"])
-    return await _finish(context, api, await api.call("SetHttpsSettings", request, named=False))
+    return await _finish(
+        context, api, await api.call_by_name("SetHttpsSettings", request, named=False)
+    )
 
 
 def parse_credentials(text: str) -> dict[str, str]:
@@ -57,7 +59,9 @@ def parse_credentials(text: str) -> dict[str, str]:
 
 async def renew(context: Context, api: Api) -> int:
     request = {"force": bool(context.values["force"])}
-    return await _finish(context, api, await api.call("RenewCertificates", request, named=False))
+    return await _finish(
+        context, api, await api.call_by_name("RenewCertificates", request, named=False)
+    )
 
 
 async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
@@ -72,19 +76,21 @@ async def _finish(context: Context, api: Api, found: dict[str, Any]) -> int:
 
     if is_running(found) and not context.values["no_wait"]:
         print("Waiting for the certificate authority. The node continues if you press Ctrl-C.")
-        found = await follow(found, is_running, lambda _: api.call("GetHttpsStatus"), pause=0.5)
+        found = await follow(
+            found, is_running, lambda _: api.call_by_name("GetHttpsStatus"), pause=0.5
+        )
     return _print_status(found)
 
 
 async def remove(context: Context, api: Api) -> None:
     context.require_yes("Add --yes to stop serving HTTPS and delete the certificates.")
-    await api.call("DeleteHttpsSettings")
+    await api.call_by_name("DeleteHttpsSettings")
     print("This node has no domain now. You can stop forwarding ports 80 and 443 to it.")
 
 
 async def providers(context: Context, api: Api) -> None:
     rows: list[Row] = [("Provider", "Name", "Credentials")]
-    found = await api.call("GetHttpsStatus")
+    found = await api.call_by_name("GetHttpsStatus")
     for each in found["dnsProviders"]:
         names = [*each["required"], *(f"[{name}]" for name in each["optional"])]
         rows.append((each["code"], each["name"], " ".join(names)))

@@ -13,7 +13,7 @@ from garage_lite.core.text.normalize import printable
 
 
 async def status(context: Context, api: Api) -> int:
-    return _print_status(await api.call("GetDynamicDns"))
+    return _print_status(await api.call_by_name("GetDynamicDns"))
 
 
 async def set_name(context: Context, api: Api) -> int:
@@ -24,15 +24,15 @@ async def set_name(context: Context, api: Api) -> int:
     if values["secret_file"] is not None:
         request["secret"] = read_text(values["secret_file"])
     found = await follow(
-        await api.call("SetDynamicDns", request, named=False),
+        await api.call_by_name("SetDynamicDns", request, named=False),
         lambda found: found["state"] == "checking",
-        lambda _: api.call("GetDynamicDns"),
+        lambda _: api.call_by_name("GetDynamicDns"),
     )
     return _print_status(found)
 
 
 async def remove(context: Context, api: Api) -> None:
-    await api.call("DeleteDynamicDns")
+    await api.call_by_name("DeleteDynamicDns")
     print("This node updates no name now. The provider keeps the last addresses.")
 
 

@@ -23,7 +23,7 @@ LANGUAGE = "en"
 
 
 async def events(context: Context, api: Api) -> None:
-    found = await api.call("ListClusterEvents")
+    found = await api.call_by_name("ListClusterEvents")
     if not found:
         print("No events have been recorded. For the current state, run `garage-lite troubles`.")
         return
@@ -35,7 +35,10 @@ async def events(context: Context, api: Api) -> None:
 async def troubles(context: Context, api: Api) -> int:
     """Print the current problems with their remedies, and the notices. The exit code is 1 if there
     are any."""
-    found, health = await api.call("ListClusterTroubles"), await api.call("GetClusterHealth")
+    found, health = (
+        await api.call_by_name("ListClusterTroubles"),
+        await api.call_by_name("GetClusterHealth"),
+    )
     print_file_system_warnings(found)
     remarks = _remarks(found)
     if "notices" not in found:  # the node runs a release that reports none
@@ -70,7 +73,7 @@ def print_file_system_warnings(found: dict[str, Any]) -> None:
 async def _remarks_from_status(api: Api, health: dict[str, Any]) -> list[str]:
     if not health["partitions"]:
         return [notice_text(NoticeKind.NO_LAYOUT.value, [])]
-    nodes = (await api.call("GetClusterStatus", {"details": True}))["nodes"]
+    nodes = (await api.call_by_name("GetClusterStatus", {"details": True}))["nodes"]
     if health["status"] == "healthy" and not any(node.get("catchingUp") for node in nodes):
         return []
     return ["A node is offline or is still receiving its data. See `garage-lite status`."]
@@ -122,7 +125,7 @@ def _advice(action: dict[str, Any]) -> str:
 async def reachable(context: Context, api: Api) -> int:
     """Print the result of a reachability check. The exit code is 1 unless other nodes can reach
     this one."""
-    found = await api.call("CheckReachability")
+    found = await api.call_by_name("CheckReachability")
     print(translate(LANGUAGE, f"reach.{found['verdict']}", port=found["port"] or "?"))
     for each in found["tried"]:
         result = "reached" if each["reached"] else each["error"]

@@ -29,7 +29,9 @@ def _read(path: str, request: dict[str, Any]) -> Declaration:
 
 async def _source_buckets(api: Api, request: dict[str, Any]) -> list[str]:
     source = {name: request[name] for name in _SOURCE if name in request}
-    names = list((await api.call("ListImportSourceBuckets", source, named=False))["buckets"])
+    names = list(
+        (await api.call_by_name("ListImportSourceBuckets", source, named=False))["buckets"]
+    )
     if unknown := [each for each in request["buckets"] if each not in names]:
         raise CommandFailed(f"The source does not list the bucket {printable(unknown[0])}.")
     return names
@@ -62,7 +64,7 @@ async def import_users(api: Api, path: str, request: dict[str, Any]) -> bool:
 
 async def _call(api: Api, operation: str, parameters: Any) -> Any:
     try:
-        return await api.call(operation, parameters)
+        return await api.call_by_name(operation, parameters)
     except CommandFailed as error:
         if isinstance(cause := error.__cause__, PeerFailed) and cause.status in (400, 409):
             raise InvalidArgument(cause.message) from error

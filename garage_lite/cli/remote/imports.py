@@ -55,7 +55,7 @@ async def _start(request: dict[str, Any], context: Context, api: Api) -> None:
     path = context.values["users"]
     try:
         has_all_users = path is None or await import_users(api, path, request)
-        job = await api.call("StartImport", request, named=False)
+        job = await api.call_by_name("StartImport", request, named=False)
     except CommandFailed as error:
         cause = str(error).removeprefix("InvalidRequest (400): ")
         raise CommandFailed(f"The import was not started. {cause}") from error
@@ -72,7 +72,7 @@ async def status(context: Context, api: Api) -> None:
     values = context.values
     if values["list"] and (values["cancel"] or values["id"]):
         raise CommandFailed("--list takes neither an id nor --cancel.")
-    jobs: list[Job] = await api.call("ListImports")
+    jobs: list[Job] = await api.call_by_name("ListImports")
     if values["list"]:
         rows = [
             (job["id"], format_time(job["startedAt"]), job["url"], _state(job), _progress(job))
@@ -87,7 +87,9 @@ async def status(context: Context, api: Api) -> None:
         raise CommandFailed("Several imports have an id with that prefix.")
     if values["cancel"] and jobs[0]["state"] != "running":
         raise CommandFailed("That import is not running.")
-    job = await api.call("CancelImport" if values["cancel"] else "GetImport", {"id": jobs[0]["id"]})
+    job = await api.call_by_name(
+        "CancelImport" if values["cancel"] else "GetImport", {"id": jobs[0]["id"]}
+    )
     _print_header(job)
     job = await _follow(api, job)
     if job["state"] == "canceled" and values["cancel"]:
@@ -123,11 +125,13 @@ async def _follow(api: Api, job: Job) -> Job:
     """Show an import's progress until it ends. Print its report and return its final state."""
 
     async def refresh(job: Job) -> Job:
-        for found in await api.call("ListImports"):
+        for found in await api.call_by_name("ListImports"):
             if found["id"] == job["id"]:
                 # The list omits the report.
                 is_over = found["state"] != "running"
-                return dict(await api.call("GetImport", {"id": job["id"]}) if is_over else found)
+                return dict(
+                    await api.call_by_name("GetImport", {"id": job["id"]}) if is_over else found
+                )
         raise CommandFailed("The node no longer knows this import.")
 
     job = await follow(

@@ -25,7 +25,7 @@ from garage_lite.units import parse_duration_ms
 
 
 async def list_keys(context: Context, api: Api) -> None:
-    keys = await api.list_all("ListKeys")
+    keys = await api.untyped_list_all("ListKeys")
     rows: list[Row] = [("ID", "Created", "Name", "Expiration")]
     for key in sorted(keys, key=lambda key: key.get("created") or ""):
         expiry = "expired" if key["expired"] else format_time(key.get("expiration"), "never")
@@ -36,7 +36,7 @@ async def list_keys(context: Context, api: Api) -> None:
 async def info(context: Context, api: Api) -> None:
     values = context.values
     wanted = values["show_secret"] or values["secret_key"]
-    key = await api.call("GetKeyInfo", {"search": values["key"], "showSecretKey": wanted})
+    key = await api.call_by_name("GetKeyInfo", {"search": values["key"], "showSecretKey": wanted})
     if values["key_id"]:
         print(key["accessKeyId"])
     elif values["secret_key"]:
@@ -48,7 +48,7 @@ async def info(context: Context, api: Api) -> None:
 async def create(context: Context, api: Api) -> None:
     name = context.values["name"] or "Unnamed key"
     body = {"name": name, **_account(context), **expiry(context)}
-    _print_key(await api.call("CreateKey", body))
+    _print_key(await api.call_by_name("CreateKey", body))
 
 
 async def rename(context: Context, api: Api) -> None:
@@ -72,12 +72,12 @@ async def delete(context: Context, api: Api) -> None:
     if not context.values["yes"]:
         print(f"About to delete key {identifier}...")
         raise CommandFailed("Add --yes flag to really perform this operation")
-    await api.call("DeleteKey", {"id": identifier})
+    await api.call_by_name("DeleteKey", {"id": identifier})
     print(f"Access key {identifier} has been deleted.")
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    keys = await api.list_all("ListKeys")
+    keys = await api.untyped_list_all("ListKeys")
     await delete_all_expired(context, api, keys, "Key", "access key", "access keys")
 
 
@@ -93,14 +93,14 @@ async def delete_all_expired(
         f"This would delete {len(expired)} {plural}, add the --yes flag to proceed."
     )
     try:
-        expired = await api.call(f"DeleteExpired{kind}s") if expired else []
+        expired = await api.call_by_name(f"DeleteExpired{kind}s") if expired else []
         is_deleted = True
     except UnknownOperation:  # An earlier release deletes one at a time.
         is_deleted = False
     for row in expired:
         print(f"Deleting {noun} `{printable(row['name'])}` ({row['id']})")
         if not is_deleted:
-            await api.call(f"Delete{kind}", {"id": row["id"]})
+            await api.call_by_name(f"Delete{kind}", {"id": row["id"]})
     print(f"{len(expired)} {plural} have been deleted.")
 
 
@@ -113,7 +113,7 @@ async def import_key(context: Context, api: Api) -> None:
     )
     key = {"accessKeyId": values["key_id"], "secretAccessKey": values["secret_key"]}
     key |= _account(context)
-    imported = await api.call("ImportKey", {**key, "name": values["n"] or "Imported key"})
+    imported = await api.call_by_name("ImportKey", {**key, "name": values["n"] or "Imported key"})
     _print_key(imported)
     if "warning" in imported:
         print(f"Warning: {printable(imported['warning'])}", file=sys.stderr)
@@ -123,12 +123,12 @@ async def export_environment(context: Context, api: Api) -> None:
     """Print a key as variable assignments that a shell can source."""
     prefix = "AWS_" if context.values["prefix"] is None else context.values["prefix"]
     found = {"search": context.values["key"], "showSecretKey": True}
-    key = await api.call("GetKeyInfo", found)
+    key = await api.call_by_name("GetKeyInfo", found)
     lines = [
         f"{prefix}ACCESS_KEY_ID={key['accessKeyId']}",
         f"{prefix}SECRET_ACCESS_KEY={shlex.quote(_secret(key))}",
     ]
-    where = (await api.on_node("GetNodeInfo"))["connectionParameters"]
+    where = (await api.untyped_on_node("GetNodeInfo"))["connectionParameters"]
     lines.append(f"{prefix}DEFAULT_REGION={_quoted(where['region'])}")
     if where.get("s3Endpoint") is not None:
         lines.append(f"{prefix}ENDPOINT_URL={_quoted(where['s3Endpoint'])}")
@@ -142,13 +142,15 @@ def _quoted(text: str) -> str:
 
 async def find_key(api: Api, pattern: str) -> dict[str, Any]:
     """Look up a key by id, name or prefix, without its secret."""
-    key: dict[str, Any] = await api.call("GetKeyInfo", {"search": pattern, "showSecretKey": False})
+    key: dict[str, Any] = await api.call_by_name(
+        "GetKeyInfo", {"search": pattern, "showSecretKey": False}
+    )
     return key
 
 
 async def _update(context: Context, api: Api, body: dict[str, Any]) -> None:
     key = await find_key(api, context.values["key"])
-    _print_key(await api.call("UpdateKey", {"id": key["accessKeyId"], "body": body}))
+    _print_key(await api.call_by_name("UpdateKey", {"id": key["accessKeyId"], "body": body}))
 
 
 def changed_expiry(context: Context) -> dict[str, Any]:

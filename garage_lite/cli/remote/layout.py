@@ -24,7 +24,7 @@ def tags(role: dict[str, Any]) -> str:
 
 
 async def show(context: Context, api: Api) -> None:
-    layout = await api.call("GetClusterLayout")
+    layout = await api.call_by_name("GetClusterLayout")
     print("==== CURRENT CLUSTER LAYOUT ====")
     _print_roles(
         layout,
@@ -35,7 +35,7 @@ async def show(context: Context, api: Api) -> None:
     if not print_staged_changes(layout):
         _warn_about_zones({role["id"]: role["zone"] for role in layout["roles"]})
         return
-    preview = await api.call("PreviewClusterLayoutChanges")
+    preview = await api.call_by_name("PreviewClusterLayoutChanges")
     if "error" in preview:
         print(
             f"Error while trying to compute the assignment: {preview['error']}\n"
@@ -67,7 +67,7 @@ async def assign(context: Context, api: Api) -> None:
     if values["gateway"] and values["capacity"] is not None:
         raise CommandFailed("Please specify only -c or -g")
     size = _size(values["capacity"])
-    layout = await api.call("GetClusterLayout")
+    layout = await api.call_by_name("GetClusterLayout")
     nodes = await _known_nodes(api, layout)
     roles: list[dict[str, Any]] = [
         {"id": match_node(nodes, pattern), "remove": True} for pattern in values["replace"]
@@ -92,7 +92,7 @@ async def assign(context: Context, api: Api) -> None:
                 "tags": values["tag"] or (current or {}).get("tags") or [],
             }
         )
-    await api.call("UpdateClusterLayout", {"roles": roles})
+    await api.call_by_name("UpdateClusterLayout", {"roles": roles})
     print(f"Role changes are staged but not yet committed.\n{_HINT}")
     in_order = (*layout["roles"], *layout["stagedRoleChanges"], *roles)
     zones = {role["id"]: role.get("zone") for role in in_order}
@@ -118,9 +118,9 @@ def _size(text: str | None) -> int | None:
 
 
 async def remove(context: Context, api: Api) -> None:
-    layout = await api.call("GetClusterLayout")
+    layout = await api.call_by_name("GetClusterLayout")
     node = match_node(await _known_nodes(api, layout), context.values["node"])
-    await api.call("UpdateClusterLayout", {"roles": [{"id": node, "remove": True}]})
+    await api.call_by_name("UpdateClusterLayout", {"roles": [{"id": node, "remove": True}]})
     print(f"Role removal is staged but not yet committed.\n{_HINT}")
 
 
@@ -135,7 +135,7 @@ async def configure(context: Context, api: Api) -> None:
     else:
         raise CommandFailed("zone redundancy must be 'none'/'max' or an integer")
     parameters = {"zoneRedundancy": redundancy}
-    await api.call("UpdateClusterLayout", {"roles": [], "parameters": parameters})
+    await api.call_by_name("UpdateClusterLayout", {"roles": [], "parameters": parameters})
     print(f"The zone redundancy parameter has been set to '{_redundancy(parameters)}'.")
 
 
@@ -149,7 +149,7 @@ async def apply(context: Context, api: Api) -> None:
         )
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"--version: expected a number, got {text!r}")
-    result = await api.call("ApplyClusterLayout", {"version": int(text)})
+    result = await api.call_by_name("ApplyClusterLayout", {"version": int(text)})
     for line in result["message"]:
         print(printable(line))
     print("New cluster layout with updated role assignment has been applied in cluster.")
@@ -158,12 +158,12 @@ async def apply(context: Context, api: Api) -> None:
 
 async def revert(context: Context, api: Api) -> None:
     context.require_yes("Please add the --yes flag to run the layout revert operation")
-    await api.call("RevertClusterLayout")
+    await api.call_by_name("RevertClusterLayout")
     print("All proposed role changes in cluster layout have been canceled.")
 
 
 async def history(context: Context, api: Api) -> None:
-    found = await api.call("GetClusterLayoutHistory")
+    found = await api.call_by_name("GetClusterLayoutHistory")
     print("==== LAYOUT HISTORY ====")
     rows: list[Row] = [("Version", "Status", "Storage nodes", "Gateway nodes")]
     for version in found["versions"]:
@@ -171,7 +171,7 @@ async def history(context: Context, api: Api) -> None:
         rows.append((f"#{version['version']}", version["status"].capitalize(), *counts))
     print_table(rows)
     print()
-    status = await api.call("GetClusterStatus", {"details": True})
+    status = await api.call_by_name("GetClusterStatus", {"details": True})
     if not found.get("updateTrackers"):
         print(
             "Your cluster is currently in a stable state with a single live layout version.\n"
@@ -278,12 +278,12 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"--version: expected a number, got {text!r}")
     body = {"version": int(text), "allowMissingData": allow}
-    updated = await api.call("ClusterLayoutSkipDeadNodes", body)
+    updated = await api.call_by_name("ClusterLayoutSkipDeadNodes", body)
     for node in updated["ackUpdated"]:
         print(f"Increased the ACK tracker for node {short_id(node)}")
     for node in updated["syncUpdated"]:
         print(f"Increased the SYNC tracker for node {short_id(node)}")
-    status = await api.call("GetClusterStatus", {"details": True})
+    status = await api.call_by_name("GetClusterStatus", {"details": True})
     pending = [node for node in status["nodes"] if node.get("layoutWaitsFor") == "givingUp"]
     if allow and pending:
         print(_giving_up(pending))
@@ -340,7 +340,7 @@ def _redundancy(parameters: dict[str, Any]) -> str:
 
 
 async def _known_nodes(api: Api, layout: dict[str, Any]) -> list[str]:
-    status = await api.call("GetClusterStatus")
+    status = await api.call_by_name("GetClusterStatus")
     return [node["id"] for node in (*status["nodes"], *layout["roles"])]
 
 

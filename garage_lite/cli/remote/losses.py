@@ -63,7 +63,7 @@ async def _ask(
 ) -> tuple[dict[str, Report], bool]:
     """Return the responses by node, and whether every node that keeps a record has answered."""
     node = context.values["node"]
-    responses = await api.on_nodes(operation, node is None, body, node=node)
+    responses = await api.untyped_on_nodes(operation, node is None, body, node=node)
     if not responses["success"]:
         raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
     failed = {id: why for id, why in responses["error"].items() if "NoSuchEndpoint" not in why}

@@ -188,7 +188,7 @@ _STATES = {"busy": "Busy", "idle": "Idle", "done": "Done"}
 
 async def worker_list(context: Context, api: Api) -> None:
     wanted = {"busyOnly": context.values["busy"], "errorOnly": context.values["errors"]}
-    workers = await api.on_node("ListWorkers", wanted, node=context.values["node"])
+    workers = await api.untyped_on_node("ListWorkers", wanted, node=context.values["node"])
     rows: list[Row] = [_WORKER_COLUMNS]
     for worker in sorted(workers, key=_worker_order):
         last, errors = worker.get("lastError"), worker["errors"]
@@ -215,7 +215,9 @@ async def worker_info(context: Context, api: Api) -> None:
     text = context.values["tid"]
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"a task id must be a number, not {text!r}")
-    worker = await api.on_node("GetWorkerInfo", {"id": int(text)}, node=context.values["node"])
+    worker = await api.untyped_on_node(
+        "GetWorkerInfo", {"id": int(text)}, node=context.values["node"]
+    )
     state = _state(worker)
     if isinstance(worker["state"], dict):
         pause = worker["state"]["throttled"]["durationSecs"]
@@ -281,7 +283,7 @@ async def worker_set(context: Context, api: Api) -> None:
 async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> Any:
     """Call an operation on the nodes that the command line selects."""
     values = context.values
-    return await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
+    return await api.untyped_on_nodes(operation, values["all_nodes"], body, node=values["node"])
 
 
 def _print_failures(responses: dict[str, Any]) -> None:
@@ -342,7 +344,9 @@ async def _run_on_nodes(
     """Call a slow operation on the selected nodes, and print the result of each."""
     values = context.values
     async with showing_elapsed(title):
-        responses = await api.on_nodes(name, values["all"], node=values["node"], seconds=seconds)
+        responses = await api.untyped_on_nodes(
+            name, values["all"], node=values["node"], seconds=seconds
+        )
     rows: list[Row] = [("Node", "Result")]
     rows += [(short_id(node), result(each)) for node, each in responses["success"].items()]
     rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
@@ -359,6 +363,8 @@ async def json_api(context: Context, api: Api) -> None:
         parameters = {} if text is None else json.loads(repair_json(text))
     except ValueError as error:
         raise CommandFailed(f"the parameters are not valid JSON: {json_problem(error)}") from error
-    response = await api.call(context.values["endpoint"], parameters, named=False, verbatim=True)
+    response = await api.call_by_name(
+        context.values["endpoint"], parameters, named=False, verbatim=True
+    )
     text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

@@ -31,9 +31,9 @@ def add(context: Context) -> None:
 
 async def _add(options: dict[str, Any], context: Context, api: Api) -> None:
     values = context.values
-    bucket = await api.call("GetBucketInfo", {"search": values["bucket"]}, named=False)
+    bucket = await api.call_by_name("GetBucketInfo", {"search": values["bucket"]}, named=False)
     request = {"bucketId": bucket["id"], "url": values["url"], "name": values["name"], **options}
-    mirror = await api.call("CreateMirror", request, named=False)
+    mirror = await api.call_by_name("CreateMirror", request, named=False)
     _print_settings(mirror)
     print(
         f"\nThe first run has started. Follow it with: garage-lite mirror status {mirror['name']}"
@@ -59,7 +59,7 @@ def change(context: Context) -> None:
 
 async def _change(changes: dict[str, Any], context: Context, api: Api) -> None:
     request = {"name": context.values["name"], **changes}
-    _print_settings(await api.call("UpdateMirror", request, named=False))
+    _print_settings(await api.call_by_name("UpdateMirror", request, named=False))
 
 
 def _options(context: Context) -> dict[str, Any]:
@@ -97,7 +97,7 @@ def _credentials(context: Context) -> dict[str, str]:
 async def run(context: Context, api: Api) -> int:
     """Wait for a run that starts after this command. The exit code is 1 if it fails."""
     name = context.values["name"]
-    mirror = await api.call("StartMirror", {"name": name}, named=False)
+    mirror = await api.call_by_name("StartMirror", {"name": name}, named=False)
     earlier = [each["startedAt"] for each in (mirror["progress"], mirror["lastRun"]) if each]
 
     def is_running(mirror: Status) -> bool:
@@ -107,7 +107,7 @@ async def run(context: Context, api: Api) -> int:
         return is_due
 
     async def refresh(_: Status) -> Status:
-        return _named(await api.call("ListMirrors", named=False), name)
+        return _named(await api.call_by_name("ListMirrors", named=False), name)
 
     mirror = await follow(
         mirror, is_running, refresh, lambda now: _progress(now["progress"]), pause=0.25
@@ -131,7 +131,7 @@ def _damaged(name: str) -> str:
 
 async def status(context: Context, api: Api) -> int:
     """The exit code is 1 if a mirror is behind or damaged, or its last run failed."""
-    listing = await api.call("ListMirrors", named=False)
+    listing = await api.call_by_name("ListMirrors", named=False)
     if (name := context.values["name"]) is not None:
         mirror = _named(listing, name)
         _print_settings(mirror)
@@ -160,7 +160,7 @@ async def status(context: Context, api: Api) -> int:
 
 async def remove(context: Context, api: Api) -> None:
     context.require_yes("Add --yes to remove the mirror. Its copy stays on the other server.")
-    result = await api.call("DeleteMirror", {"name": context.values["name"]}, named=False)
+    result = await api.call_by_name("DeleteMirror", {"name": context.values["name"]}, named=False)
     print("The mirror was removed. Its copy stays on the other server.")
     for key in result["unfinishedUploads"]:
         print_warning(f"A multipart upload of {key!r} may be left there. Abort it on that server.")

@@ -21,7 +21,7 @@ _SCOPE_WARNINGS: Final = {"local": "network.local_only", "ipv6": "network.ipv6_o
 
 async def connect(context: Context, api: Api) -> None:
     """Connect the node to a peer and print `Success.`, as Garage does."""
-    (result,) = await api.call("ConnectClusterNodes", [context.values["peer"]])
+    (result,) = await api.call_by_name("ConnectClusterNodes", [context.values["peer"]])
     if not result["success"]:
         raise CommandFailed(f"Failure: {result['error']}")
     print("Success.")
@@ -33,7 +33,7 @@ async def invite(context: Context, api: Api) -> None:
     body = {}
     if duration is not None:
         body["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
-    invitation = await api.call("InviteClusterNode", body)
+    invitation = await api.call_by_name("InviteClusterNode", body)
     if warning := _SCOPE_WARNINGS.get(invitation.get("addressScope")):
         text = translate("en", warning, addresses=", ".join(invitation["addresses"]))
         advice = "For another home, run `garage-lite node open-port` and invite again."
@@ -51,7 +51,7 @@ async def invite(context: Context, api: Api) -> None:
 
 async def open_port(context: Context, api: Api) -> int:
     """The exit code is 1 if the router opened the port, but not on a public address."""
-    port = await api.call("SetRouterPort", {"open": True})
+    port = await api.call_by_name("SetRouterPort", {"open": True})
     if port.get("ipv4Error"):
         print(translate("en", "network.no_ipv4", reason=printable(port["ipv4Error"]["message"])))
     else:
@@ -63,12 +63,12 @@ async def open_port(context: Context, api: Api) -> int:
 
 
 async def close_port(context: Context, api: Api) -> None:
-    await api.call("SetRouterPort", {"open": False})
+    await api.call_by_name("SetRouterPort", {"open": False})
     print("The node no longer asks the router to keep its port open.")
 
 
 async def invitations(context: Context, api: Api) -> None:
-    found = await api.call("ListClusterInvitations")
+    found = await api.call_by_name("ListClusterInvitations")
     if not found:
         print("This node has no open invitations.")
         return
@@ -81,7 +81,7 @@ async def invitations(context: Context, api: Api) -> None:
 
 
 async def revoke(context: Context, api: Api) -> None:
-    revoked = await api.call("RevokeClusterInvitation", {"id": context.values["id"]})
+    revoked = await api.call_by_name("RevokeClusterInvitation", {"id": context.values["id"]})
     print("Success.")
     if revoked["joinedBy"] is not None:
         print(
@@ -91,7 +91,7 @@ async def revoke(context: Context, api: Api) -> None:
 
 
 async def admit(context: Context, api: Api) -> None:
-    await api.call("AdmitClusterNode", {"id": context.values["id"]})
+    await api.call_by_name("AdmitClusterNode", {"id": context.values["id"]})
     print("Success.")
 
 
@@ -102,9 +102,9 @@ async def remove(context: Context, api: Api) -> None:
     )
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:
-        status = await api.call("GetClusterStatus")
+        status = await api.call_by_name("GetClusterStatus")
         node = match_node([each["id"] for each in status["nodes"]], node)
-    await api.call("RemoveClusterNode", {"id": node})
+    await api.call_by_name("RemoveClusterNode", {"id": node})
     print(
         f"Success. To admit it again: garage-lite node admit {node}\n"
         'The node still knows the rpc_secret. Unless the cluster has rpc_admission = "explicit", '
@@ -118,7 +118,9 @@ async def limit(context: Context, api: Api) -> None:
     operation, body = "GetNodeInfo", {}
     if values["size"] is not None:
         operation, body = "SetNodeStorageLimit", {"limit": _limit_bytes(values["size"])}
-    responses = await api.on_nodes(operation, values["all_nodes"], body, node=values["node"])
+    responses = await api.untyped_on_nodes(
+        operation, values["all_nodes"], body, node=values["node"]
+    )
     rows = [
         (short_id(node), *_limit_cells(response.get("storageLimit")))
         for node, response in responses["success"].items()

@@ -19,7 +19,7 @@ _TOKEN_FILE_BYTES_MAX: Final = 8192
 
 
 async def list_targets(context: Context, api: Api) -> None:
-    _print_targets(await api.call("ListNotificationTargets"))
+    _print_targets(await api.call_by_name("ListNotificationTargets"))
 
 
 def _print_targets(targets: list[dict[str, Any]]) -> None:
@@ -34,7 +34,7 @@ async def set_target(context: Context, api: Api) -> None:
     values = context.values
     token = None if values["token_file"] is None else _read_token(values["token_file"])
     target = {"name": values["target"], "url": values["url"], "token": token}
-    _print_targets([await api.call("SetNotificationTarget", target)])
+    _print_targets([await api.call_by_name("SetNotificationTarget", target)])
 
 
 def _read_token(path: str) -> str:
@@ -46,7 +46,7 @@ def _read_token(path: str) -> str:
 
 
 async def send_test(context: Context, api: Api) -> None:
-    result = await api.call("TestNotificationTarget", {"name": context.values["target"]})
+    result = await api.call_by_name("TestNotificationTarget", {"name": context.values["target"]})
     if result["error"] is not None:
         raise CommandFailed(f"The test message was not delivered: {result['error']}")
     print("The target accepted the test message.")
@@ -54,7 +54,7 @@ async def send_test(context: Context, api: Api) -> None:
 
 async def delete_target(context: Context, api: Api) -> None:
     context.require_yes("Add --yes to delete the target and drop the events queued for it.")
-    await api.call("DeleteNotificationTarget", {"name": context.values["target"]})
+    await api.call_by_name("DeleteNotificationTarget", {"name": context.values["target"]})
     print("The target was deleted.")
 
 
@@ -76,9 +76,9 @@ async def remove_rule(context: Context, api: Api) -> None:
 
 async def _call_on_bucket(context: Context, api: Api, name: str, fields: dict[str, Any]) -> None:
     """Call an operation on the bucket's rules, and print the rules that it returns."""
-    bucket = await api.find_bucket(context.values["bucket"])
+    bucket = await api.untyped_find_bucket(context.values["bucket"])
     rows: list[Row] = [("ID", "Target", "Prefix", "Suffix", "Events")]
-    for rule in await api.call(name, {"bucketId": bucket["id"], **fields}):
+    for rule in await api.call_by_name(name, {"bucketId": bucket["id"], **fields}):
         filters = rule["prefix"] or "-", rule["suffix"] or "-"
         rows.append((rule["id"], rule["target"], *filters, ", ".join(rule["events"])))
     print_table(rows)
@@ -86,7 +86,7 @@ async def _call_on_bucket(context: Context, api: Api, name: str, fields: dict[st
 
 async def status(context: Context, api: Api) -> int:
     """Print the queues of all nodes. The exit code is 1 if a node did not respond."""
-    responses = await api.on_nodes("GetNotificationQueues", True)
+    responses = await api.untyped_on_nodes("GetNotificationQueues", True)
     nodes = sorted(responses["success"].items())
     rows: list[Row] = [("Node", "Target", "Queued", "Oldest", "Last error")]
     for node, response in nodes:

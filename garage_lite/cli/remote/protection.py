@@ -25,7 +25,7 @@ async def object_lock(context: Context, api: Api) -> None:
         raise CommandFailed(
             "--no-default-retention can't be combined with --days, --years or --mode."
         )
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     if values["enable"] or period or mode or remove:
         if "objectLock" not in bucket and not values["enable"]:
             raise CommandFailed(
@@ -36,7 +36,7 @@ async def object_lock(context: Context, api: Api) -> None:
         if period or mode:
             body["defaultRetention"] = _retention(bucket, mode, period)
             _confirm(values, body["defaultRetention"]["mode"])
-        bucket = await api.call("SetBucketObjectLock", body)
+        bucket = await api.call_by_name("SetBucketObjectLock", body)
     state = "enabled" if "objectLock" in bucket else "disabled"
     print_table([("Object Lock:", state), *lock_rows(bucket)])
 
@@ -46,11 +46,11 @@ async def max_retention(context: Context, api: Api) -> None:
     period, remove = _period(values), values["remove"]
     if remove and period:
         raise CommandFailed("--remove can't be combined with --days or --years.")
-    bucket = await api.find_bucket(values["bucket"])
+    bucket = await api.untyped_find_bucket(values["bucket"])
     if period or remove:
         days = days_of_years(period["years"]) if "years" in period else period.get("days")
         body = {"bucketId": bucket["id"], "days": days, "remove": remove}
-        bucket = await api.call("SetBucketMaxRetention", body)
+        bucket = await api.call_by_name("SetBucketMaxRetention", body)
     print_table([("Maximum retention:", max_retention_text(bucket))])
 
 
@@ -78,7 +78,7 @@ async def vault(context: Context, api: Api) -> None:
     if values["key"] is not None:
         body["accessKeyId"] = (await find_key(api, values["key"]))["accessKeyId"]
     _confirm(values, body["mode"])
-    made = await api.call("CreateVault", body)
+    made = await api.call_by_name("CreateVault", body)
     print_bucket(made["bucket"])
     key = made["key"]
     secret = key.get("secretAccessKey")
@@ -99,15 +99,20 @@ async def allow_prefix(context: Context, api: Api) -> None:
     if not (values["read"] or values["write"]):
         raise CommandFailed("Give --read for read-only access, or --write to read and write.")
     body = await _target(api, values) | {"write": values["write"]}
-    print_bucket(await api.call("AllowBucketKeyPrefix", body))
+    print_bucket(await api.call_by_name("AllowBucketKeyPrefix", body))
 
 
 async def remove_preset(context: Context, api: Api) -> None:
-    print_bucket(await api.call("RemoveBucketKeyPreset", await _target(api, context.values)))
+    print_bucket(
+        await api.call_by_name("RemoveBucketKeyPreset", await _target(api, context.values))
+    )
 
 
 async def _target(api: Api, values: Values) -> dict[str, Any]:
-    bucket, key = await api.find_bucket(values["bucket"]), await find_key(api, values["key"])
+    bucket, key = (
+        await api.untyped_find_bucket(values["bucket"]),
+        await find_key(api, values["key"]),
+    )
     return {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"], "prefix": values["prefix"]}
 
 

@@ -32,8 +32,8 @@ _SHOWN = frozenset({"no_layout", "node_off", "offline", "retiring", "clock_wrong
 
 
 async def status(context: Context, api: Api) -> None:
-    cluster = await api.call("GetClusterStatus", {"details": True})
-    layout = await api.call("GetClusterLayout")
+    cluster = await api.call_by_name("GetClusterStatus", {"details": True})
+    layout = await api.call_by_name("GetClusterLayout")
     troubles = await _troubles(api)
     for node in cluster["nodes"]:
         # The node's own report is newer than what it last sent to its peers.
@@ -75,7 +75,7 @@ async def status(context: Context, api: Api) -> None:
 async def _troubles(api: Api) -> dict[str, Any]:
     """Return the cluster's problems. The list of nodes is still useful if that fails."""
     try:
-        return dict(await api.call("ListClusterTroubles"))
+        return dict(await api.call_by_name("ListClusterTroubles"))
     except CommandFailed as error:
         print(f"The health check failed: {printable_lines(str(error))}", file=sys.stderr)
         return {"troubles": []}
@@ -149,7 +149,7 @@ def _available(node: dict[str, Any], role: dict[str, Any]) -> str:
 
 async def health(context: Context, api: Api) -> None:
     """Print the cluster's health. Raises CommandFailed if the cluster is unavailable."""
-    found = await api.call("GetClusterHealth")
+    found = await api.call_by_name("GetClusterHealth")
     if not context.values["quiet"]:
         print_table(
             [
@@ -172,10 +172,12 @@ async def health(context: Context, api: Api) -> None:
 
 async def stats(context: Context, api: Api) -> None:
     values = context.values
-    nodes = await api.on_nodes("GetNodeStatistics", values["all_nodes"], node=values["node"])
+    nodes = await api.untyped_on_nodes(
+        "GetNodeStatistics", values["all_nodes"], node=values["node"]
+    )
     for node, found in nodes["success"].items():
         print(f"==== NODE [{short_id(node)}] ====\n{printable_lines(found['freeform'].rstrip())}\n")
     for node, message in nodes["error"].items():
         print(f"==== NODE [{short_id(node)}] ====\nError: {message}\n")
-    cluster = await api.call("GetClusterStatistics")
+    cluster = await api.call_by_name("GetClusterStatistics")
     print(f"==== CLUSTER STATISTICS ====\n{printable_lines(cluster['freeform'].rstrip())}\n")

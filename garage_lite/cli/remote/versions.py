@@ -32,7 +32,7 @@ async def versioning(context: Context, api: Api) -> None:
 
 
 async def empty(context: Context, api: Api) -> None:
-    bucket = await api.find_bucket(context.values["bucket"])
+    bucket = await api.untyped_find_bucket(context.values["bucket"])
     if not context.values["yes"]:
         name = ", ".join(bucket["globalAliases"]) or bucket["id"]
         size = format_size(bucket["bytes"] + bucket["unfinishedMultipartUploadBytes"])
@@ -73,7 +73,7 @@ async def _add_up(
     line, after = ProgressLine(), None
     try:
         while True:
-            part = await api.call(operation, {"bucketId": bucket["id"], "after": after})
+            part = await api.call_by_name(operation, {"bucketId": bucket["id"], "after": after})
             total.update({name: value for name, value in part.items() if type(value) is int})
             examples = [*examples, *part.get("keptExamples", ())][:_EXAMPLES_MAX]
             if (after := part["next"]) is None:

@@ -11,6 +11,7 @@ commands.
     container_user
                 the user in the container image
     connect     connects to a node
+    json_output the output of --json
     terminal    colours and escaping of control characters
     tables      formatting of tables, dates and sizes
     times       parses times as people type them

@@ -49,9 +49,12 @@ class Command(NamedTuple):
     run: str
     """The implementing function, as `module:function` relative to the `cli` package."""
     exit_note: str = ""
+    examples: tuple[str, ...] = ()
 
 
 Commands = Mapping[tuple[str, ...], Command]
+
+JSON: Final = Option(("--json",), "Print the result as JSON")
 
 
 def value_option(
@@ -75,8 +78,16 @@ def command(
     run: str,
     hidden: bool = False,
     fails_if: str = "",
+    shows: bool = False,
+    examples: tuple[str, ...] = (),
 ) -> Command:
-    """Define a command. The help text lists the arguments in the order given."""
+    """Define a command. The help text lists the arguments in the order given.
+
+    A command that lists or `shows` something takes `--json`; see json_output.py. Each of the
+    `examples` is what follows the command's name.
+    """
+    if shows:
+        arguments = (*arguments, JSON)
     return Command(
         tuple(path.split()),
         about,
@@ -85,4 +96,5 @@ def command(
         hidden,
         run,
         fails_if and f"The exit code is 1 if {fails_if}.",
+        examples,
     )

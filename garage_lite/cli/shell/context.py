@@ -5,12 +5,20 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from garage_lite.cli.shell.json_output import JsonOutput
 from garage_lite.cli.shell.parse import Values
 from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import ConfigError
+from garage_lite.web.admin.api import Call, NodeCall, Operation, Response, ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+    from garage_lite.web.admin.api.common import MultiResponse
+
+Row = TypeVar("Row", bound=Mapping[str, Any])
 
 PAGE_ROWS: Final = 10_000
 """Rows in one page of a list. Such a page fits an RPC message."""
@@ -36,6 +44,13 @@ class Api:
         """The hex id of the connected node."""
 
     async def call(
+        self, call: Call[Response], seconds: float = CALL_SECONDS, *, named: bool = True
+    ) -> Response:
+        """Call an operation and return its response. See `call_by_name`."""
+        response: Response = await self.call_by_name(call.name, call.request, seconds, named=named)
+        return response
+
+    async def call_by_name(
         self,
         operation: str,
         parameters: Any = None,
@@ -63,32 +78,80 @@ class Api:
             kind = UnknownOperation if is_missing else CommandFailed
             raise kind(f"{prefix}{shown}: {message}") from error
 
-    async def list_all(self, operation: str) -> list[Any]:
+    async def list_all(self, operation: Operation[Any, list[Row]]) -> list[Row]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous
         page."""
-        rows: list[Any] = await self.call(operation, {"limit": PAGE_ROWS})
+        rows = await self.call(operation({"limit": PAGE_ROWS}))
         more = len(rows)
         while more >= PAGE_ROWS:
-            page = await self.call(operation, {"offset": rows[-1]["id"], "limit": PAGE_ROWS})
+            page = await self.call(operation({"offset": rows[-1]["id"], "limit": PAGE_ROWS}))
             rows += page[1:]
             more = len(page)
         return rows
 
-    async def find_bucket(self, pattern: str) -> dict[str, Any]:
+    async def find_bucket(self, pattern: str) -> GetBucketInfoResponse:
         """Look up a bucket by global alias, id or id prefix."""
-        return dict(await self.call("GetBucketInfo", {"search": pattern}))
+        return await self.call(ops.GetBucketInfo({"search": pattern}))
 
-    async def on_node(self, operation: str, body: Any = None, *, node: str | None = None) -> Any:
+    async def on_node(self, call: NodeCall[Response], *, node: str | None = None) -> Response:
         """Call a per-node operation on one node and return its response. See `on_nodes` for
         `node`."""
-        responses = await self.on_nodes(operation, False, body, node=node)
+        responses = await self.on_nodes(call, False, node=node)
+        for message in responses["error"].values():
+            raise CommandFailed(message)
+        for response in responses["success"].values():
+            return response
+        raise CommandFailed(f"{call.name}: no node answered")
+
+    async def on_nodes(
+        self,
+        call: NodeCall[Response],
+        all_nodes: bool,
+        *,
+        node: str | None = None,
+        seconds: float = CALL_SECONDS,
+    ) -> MultiResponse[Response]:
+        """Call a per-node operation and return each node's response or error.
+
+        It runs on all nodes if `all_nodes`, on the node whose id starts with `node` if that is
+        given, and otherwise on the connected node.
+        """
+        if all_nodes and node is not None:
+            raise CommandFailed("Please specify only --all-nodes or --node")
+        parameters = {"node": "*" if all_nodes else node or self.node, "body": call.request}
+        responses: MultiResponse[Response] = await self.call_by_name(call.name, parameters, seconds)
+        return responses
+
+    async def untyped_list_all(self, operation: str) -> list[Any]:
+        """Return all rows of a paginated list. Each page starts with the last row of the previous
+        page."""
+        rows: list[Any] = await self.call_by_name(operation, {"limit": PAGE_ROWS})
+        more = len(rows)
+        while more >= PAGE_ROWS:
+            page = await self.call_by_name(
+                operation, {"offset": rows[-1]["id"], "limit": PAGE_ROWS}
+            )
+            rows += page[1:]
+            more = len(page)
+        return rows
+
+    async def untyped_find_bucket(self, pattern: str) -> dict[str, Any]:
+        """Look up a bucket by global alias, id or id prefix."""
+        return dict(await self.call_by_name("GetBucketInfo", {"search": pattern}))
+
+    async def untyped_on_node(
+        self, operation: str, body: Any = None, *, node: str | None = None
+    ) -> Any:
+        """Call a per-node operation on one node and return its response. See `on_nodes` for
+        `node`."""
+        responses = await self.untyped_on_nodes(operation, False, body, node=node)
         for message in responses["error"].values():
             raise CommandFailed(message)
         for response in responses["success"].values():
             return response
         raise CommandFailed(f"{operation}: no node answered")
 
-    async def on_nodes(
+    async def untyped_on_nodes(
         self,
         operation: str,
         all_nodes: bool,
@@ -106,7 +169,7 @@ class Api:
             raise CommandFailed("Please specify only --all-nodes or --node")
         target = "*" if all_nodes else node or self.node
         parameters = {"node": target, "body": {} if body is None else body}
-        return await self.call(operation, parameters, seconds)
+        return await self.call_by_name(operation, parameters, seconds)
 
 
 class Context:
@@ -127,6 +190,8 @@ class Context:
             allow_world_readable_secrets=values["allow_world_readable_secrets"] or None,
         ).with_environment(environ)
         self._config: Config | None = None
+        self.json = JsonOutput(sys.stdout if values.get("json") else None)
+        """A command that is declared with `shows=True` passes its result to this."""
 
     @property
     def in_container(self) -> bool:

@@ -43,9 +43,10 @@ def run(target: str, values: Values, environ: Mapping[str, str], parser: Parser)
             from garage_lite.cli.shell.container import enter_node
 
             enter_node(context, parser)
-        if inspect.iscoroutinefunction(function):
-            return asyncio.run(with_node(function, context)) or 0
-        return function(context) or 0
+        with context.json.without_text():
+            if inspect.iscoroutinefunction(function):
+                return asyncio.run(with_node(function, context)) or 0
+            return function(context) or 0
     except (CommandFailed, GarageLiteError) as error:
         sys.stdout.flush()
         print_error(error.message if isinstance(error, GarageLiteError) else str(error))

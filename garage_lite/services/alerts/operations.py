@@ -31,7 +31,7 @@ from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 log = logging.getLogger(__name__)
 
@@ -46,12 +46,12 @@ _ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
 _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 
-@reads("GetAlertSettings", refresh=False)
+@untyped_reads("GetAlertSettings", refresh=False)
 async def get_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
     return _settings_json(context)
 
 
-@changes("UpdateAlertSettings", password=False, refresh=False)
+@untyped_changes("UpdateAlertSettings", password=False, refresh=False)
 async def update_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
     channel or the heartbeat removes it."""
@@ -80,7 +80,7 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
     return _settings_json(context)
 
 
-@changes("SendTestAlert", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("SendTestAlert", body=Body.NONE, password=False, refresh=False)
 async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
     """Send a test alert on every configured channel, and return the result of each."""
     current, dispatcher = destinations(context), context.services.find(DISPATCHER)
@@ -120,7 +120,7 @@ async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
         log.warning("The other nodes were not told of the test alert: %r", error)
 
 
-@changes("SendTestHeartbeat", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("SendTestHeartbeat", body=Body.NONE, password=False, refresh=False)
 async def send_test_heartbeat(context: AdminContext, fields: AdminFields) -> Any:
     """Send one heartbeat from this node, and return the result."""
     if (url := heartbeat_url(context)) is None:

@@ -13,7 +13,7 @@ from garage_lite.updates.settings import MODES, UTC_OFFSETS
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.auto_update.service import AutoUpdate
@@ -22,14 +22,14 @@ UPDATER: Final[ServiceKey[Updater]] = ServiceKey()
 AUTO_UPDATE: Final[ServiceKey[Lazy[AutoUpdate]]] = ServiceKey()
 
 
-@reads("GetUpdateStatus", "node", refresh=False, peer_seconds=5.0)
+@untyped_reads("GetUpdateStatus", "node", refresh=False, peer_seconds=5.0)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Other nodes call this too, before they restart for an update. It does not load the
     service."""
     return await _status(context)
 
 
-@changes("SetUpdateSettings", "node", password=False, refresh=False)
+@untyped_changes("SetUpdateSettings", "node", password=False, refresh=False)
 async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     mode, offset = fields.text("mode").strip().lower(), fields.raw("utcOffsetMinutes")
     fields.end()
@@ -43,13 +43,13 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     return await _status(context)
 
 
-@changes("CheckForUpdate", "node", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("CheckForUpdate", "node", body=Body.NONE, password=False, refresh=False)
 async def check(context: AdminContext, fields: AdminFields) -> Any:
     (await _service(context)).check_now()
     return await _status(context)
 
 
-@changes("InstallUpdate", "node", password=True, refresh=False)
+@untyped_changes("InstallUpdate", "node", password=True, refresh=False)
 async def install(context: AdminContext, fields: AdminFields) -> Any:
     version, no_way_back = fields.text("version").strip(), fields.flag("noWayBack")
     fields.end()

@@ -22,7 +22,7 @@ from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_date_ms
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.browsing import Page
@@ -57,7 +57,7 @@ def _generation_fields(fields: AdminFields) -> tuple[str, int | None]:
     return fields.text("destination"), None if to is None else parse_date_ms(to)
 
 
-@reads("BrowseBackup", post=Body.WHOLE, refresh=False)
+@untyped_reads("BrowseBackup", post=Body.WHOLE, refresh=False)
 async def browse(context: AdminContext, fields: AdminFields) -> Any:
     destination, to_ms = _generation_fields(fields)
     bucket, prefix = fields.optional_text("bucket"), fields.optional_text("prefix") or ""
@@ -133,7 +133,7 @@ def _page_json(page: Page) -> dict[str, Any]:
     }
 
 
-@changes("RestoreFromBackup", password=True)
+@untyped_changes("RestoreFromBackup", password=True)
 async def restore_files(context: AdminContext, fields: AdminFields) -> Any:
     destination, to_ms = _generation_fields(fields)
     source, target = fields.text("bucket"), fields.text("bucketId")
@@ -158,7 +158,7 @@ async def restore_files(context: AdminContext, fields: AdminFields) -> Any:
     return await _restore_json(context, jobs.start(job))
 
 
-@reads("ListBackupRestores", "bucketId")
+@untyped_reads("ListBackupRestores", "bucketId")
 async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
     bucket = fields.optional_text("bucketId")
     fields.end()
@@ -167,7 +167,7 @@ async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
     return [await _restore_json(context, each) for each in reports]
 
 
-@changes("CancelBackupRestore", password=False)
+@untyped_changes("CancelBackupRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
     return await _restore_json(context, await cancel_job(context, fields, RESTORE_KIND, missing))

@@ -22,7 +22,7 @@ from garage_lite.services.backup.space_operations import named_buckets, space_js
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.file_job import NodeFileRestore
@@ -32,12 +32,12 @@ RESTORE_KIND: Final = "backup restore"
 """That of `FileRestoreJob`."""
 
 
-@reads("GetBackupStatus", refresh=False)
+@untyped_reads("GetBackupStatus", refresh=False)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@changes("SetBackupSchedule", password=True, refresh=False)
+@untyped_changes("SetBackupSchedule", password=True, refresh=False)
 async def set_schedule(context: AdminContext, fields: AdminFields) -> Any:
     """Add, change or replace a destination, or remove one or all."""
     backups = context.services.require(BACKUPS)
@@ -85,7 +85,7 @@ def _retention(fields: AdminFields) -> dict[str, int]:
     return {name: fields.number(name) for name in RETENTION_FIELDS if fields.has(name)}
 
 
-@changes("StartBackup", "destination", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("StartBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def start(context: AdminContext, fields: AdminFields) -> Any:
     backups, destination = context.services.require(BACKUPS), fields.optional_text("destination")
     fields.end()
@@ -94,7 +94,7 @@ async def start(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@changes("VerifyBackup", "destination", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("VerifyBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def verify(context: AdminContext, fields: AdminFields) -> Any:
     destination = fields.optional_text("destination")
     fields.end()
@@ -103,12 +103,12 @@ async def verify(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@changes("PauseBackup", "destination", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("PauseBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def pause(context: AdminContext, fields: AdminFields) -> Any:
     return await _set_paused(context, fields, True)
 
 
-@changes("ResumeBackup", "destination", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("ResumeBackup", "destination", body=Body.NONE, password=False, refresh=False)
 async def resume(context: AdminContext, fields: AdminFields) -> Any:
     return await _set_paused(context, fields, False)
 
@@ -120,7 +120,7 @@ async def _set_paused(context: AdminContext, fields: AdminFields, is_paused: boo
     return _status(context)
 
 
-@changes("ConfirmBackupPassphrase", password=False, refresh=False)
+@untyped_changes("ConfirmBackupPassphrase", password=False, refresh=False)
 async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     destination, typed = fields.text("destination"), fields.text("passphrase")
     fields.end()
@@ -128,7 +128,7 @@ async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@changes("ChangeBackupPassphrase", password=True, refresh=False)
+@untyped_changes("ChangeBackupPassphrase", password=True, refresh=False)
 async def change_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     destination, chosen = fields.text("destination"), fields.optional_text("passphrase")
     generated = fields.optional_text("generatedPassphrase")
@@ -140,14 +140,14 @@ async def change_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@changes("EndTrialRestore", body=Body.NONE, password=True, refresh=False)
+@untyped_changes("EndTrialRestore", body=Body.NONE, password=True, refresh=False)
 async def end_trial(context: AdminContext, fields: AdminFields) -> Any:
     fields.end()
     await context.services.require(BACKUPS).end_trial()
     return _status(context)
 
 
-@reads("ListBackupGenerations", "destination", refresh=False)
+@untyped_reads("ListBackupGenerations", "destination", refresh=False)
 async def list_generations(context: AdminContext, fields: AdminFields) -> Any:
     destination = fields.text("destination")
     fields.end()

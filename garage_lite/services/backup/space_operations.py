@@ -11,10 +11,10 @@ from garage_lite.core.health.backups import (
 )
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_reads
 
 
-@reads("GetBackupEstimate", post=Body.WHOLE)
+@untyped_reads("GetBackupEstimate", post=Body.WHOLE)
 async def estimate(context: AdminContext, fields: AdminFields) -> Any:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     from garage_lite.services.backup.left_out import BucketChanges, choose, own_buckets

@@ -11,7 +11,7 @@ from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 from garage_lite.web.i18n import translate
 
 if TYPE_CHECKING:
@@ -45,12 +45,12 @@ async def _service(context: AdminContext) -> HttpsService:
     return await asyncio.shield(context.services.require(HTTPS).get())
 
 
-@reads("GetHttpsStatus")
+@untyped_reads("GetHttpsStatus")
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     return await _status(context, await _service(context))
 
 
-@changes("SetHttpsSettings", password=False)
+@untyped_changes("SetHttpsSettings", password=False)
 async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     """Change the given settings and keep the others. Certificates follow in the background."""
     changes: dict[str, Any] = {
@@ -82,14 +82,14 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
     return replace(old, **changes)
 
 
-@changes("DeleteHttpsSettings", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("DeleteHttpsSettings", body=Body.NONE, password=False, refresh=False)
 async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
     service = await _service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
 
-@changes("RenewCertificates", password=False)
+@untyped_changes("RenewCertificates", password=False)
 async def renew(context: AdminContext, fields: AdminFields) -> Any:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
     force = fields.flag("force")
@@ -152,7 +152,7 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
     }
 
 
-@reads("CheckDomain", post=Body.WHOLE, refresh=False)
+@untyped_reads("CheckDomain", post=Body.WHOLE, refresh=False)
 async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
     """Check a domain. No setting changes."""
     from garage_lite.services.certificates.diagnosis import (
@@ -209,7 +209,7 @@ def _finding_json(finding: DomainFinding, seen: Observations) -> dict[str, Any]:
     }
 
 
-@changes("SetRouterWebPorts", password=False, refresh=False)
+@untyped_changes("SetRouterWebPorts", password=False, refresh=False)
 async def set_router_web_ports(context: AdminContext, fields: AdminFields) -> Any:
     """Have the router forward the HTTP and HTTPS ports from now on, or no longer.
 

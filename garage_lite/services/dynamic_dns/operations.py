@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.dynamic_dns.service import DynamicDns
@@ -23,12 +23,12 @@ _TEXTS: Final = {
 }
 
 
-@reads("GetDynamicDns", refresh=False)
+@untyped_reads("GetDynamicDns", refresh=False)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, await asyncio.shield(context.services.require(DYNAMIC_DNS).existing()))
 
 
-@changes("SetDynamicDns", password=False, refresh=False)
+@untyped_changes("SetDynamicDns", password=False, refresh=False)
 async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     """Change the given settings and keep the others. A check follows in the background, even after
     a fatal answer."""
@@ -44,7 +44,7 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, service)
 
 
-@changes("DeleteDynamicDns", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("DeleteDynamicDns", body=Body.NONE, password=False, refresh=False)
 async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
     service = await asyncio.shield(context.services.require(DYNAMIC_DNS).existing())
     if service is not None:

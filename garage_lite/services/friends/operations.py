@@ -14,7 +14,7 @@ from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.friends.protocol import Status
@@ -30,14 +30,14 @@ async def _friends(context: AdminContext) -> Friends:
     return await context.services.require(FRIENDS).get()
 
 
-@reads("ListFriends", refresh=False)
+@untyped_reads("ListFriends", refresh=False)
 async def list_friends(context: AdminContext, fields: AdminFields) -> Any:
     friends = await context.services.require(FRIENDS).existing()
     found = sorted(friends.by_name.items()) if friends else []
     return await asyncio.gather(*(_friend_json(context, each) for _, each in found))
 
 
-@changes("InviteFriend", password=True)
+@untyped_changes("InviteFriend", password=True)
 async def invite(context: AdminContext, fields: AdminFields) -> Any:
     text, space = fields.text("name"), fields.number("space")
     seconds = fields.optional_number("expiresInSecs")
@@ -59,7 +59,7 @@ async def invite(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("AddFriend", password=True)
+@untyped_changes("AddFriend", password=True)
 async def add(context: AdminContext, fields: AdminFields) -> Any:
     text, name = fields.text("code"), fields.optional_text("name")
     space = fields.optional_number("space") or 0
@@ -76,7 +76,7 @@ async def add(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friendship)
 
 
-@changes("RemoveFriend", password=True)
+@untyped_changes("RemoveFriend", password=True)
 async def remove(context: AdminContext, fields: AdminFields) -> Any:
     text, delete_backup = fields.text("name"), fields.flag("deleteBackup")
     fields.end()
@@ -92,14 +92,14 @@ async def remove(context: AdminContext, fields: AdminFields) -> Any:
     return {"name": name, "keptBucket": None if is_deleted or not here else here["bucket"]}
 
 
-@changes("GetFriendRecoveryCode", password=True, refresh=False)
+@untyped_changes("GetFriendRecoveryCode", password=True, refresh=False)
 async def get_recovery_code(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.text("name")
     fields.end()
     return {"recoveryCode": (await _friends(context)).recovery_code(name).encode()}
 
 
-@changes("ImportFriendBackup", password=True, refresh=False)
+@untyped_changes("ImportFriendBackup", password=True, refresh=False)
 async def import_backup(context: AdminContext, fields: AdminFields) -> Any:
     name, folder = fields.text("name"), fields.text("folder")
     fields.end()
@@ -108,7 +108,7 @@ async def import_backup(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friends.named(name))
 
 
-@changes("ExportFriendBackup", password=True, refresh=False)
+@untyped_changes("ExportFriendBackup", password=True, refresh=False)
 async def export_backup(context: AdminContext, fields: AdminFields) -> Any:
     name, folder = fields.text("name"), fields.text("folder")
     fields.end()
@@ -117,7 +117,7 @@ async def export_backup(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friends.named(name))
 
 
-@changes("CancelFriendCopy", password=False, refresh=False)
+@untyped_changes("CancelFriendCopy", password=False, refresh=False)
 async def cancel_copy(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.text("name")
     fields.end()

@@ -17,17 +17,17 @@ from garage_lite.web.admin.handlers.buckets import config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 
-@reads("ListNotificationRules", "bucketId")
+@untyped_reads("ListNotificationRules", "bucketId")
 async def list_rules(context: AdminContext, fields: AdminFields) -> Any:
     bucket_id = fields.text("bucketId")
     fields.end()
     return notifications_json(rules_of(existing_bucket(context, bucket_id)))
 
 
-@changes("AddNotificationRule", password=False, needs_quorum=True)
+@untyped_changes("AddNotificationRule", password=False, needs_quorum=True)
 async def add_rule(context: AdminContext, fields: AdminFields) -> Any:
     bucket_id, target = fields.text("bucketId"), fields.text("target")
     rule = Rule(
@@ -45,7 +45,7 @@ async def add_rule(context: AdminContext, fields: AdminFields) -> Any:
     return notifications_json(rules)
 
 
-@changes("RemoveNotificationRule", password=False, needs_quorum=True)
+@untyped_changes("RemoveNotificationRule", password=False, needs_quorum=True)
 async def remove_rule(context: AdminContext, fields: AdminFields) -> Any:
     bucket_id, rule_id = fields.text("bucketId"), fields.text("id")
     fields.end()

@@ -26,18 +26,18 @@ from garage_lite.services.notifications.sender import send_test
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 _URL_BYTES_MAX: Final = 1024
 _TOKEN: Final = re.compile(r"[!-~]{0,2048}")
 
 
-@reads("ListNotificationTargets")
+@untyped_reads("ListNotificationTargets")
 async def list_targets(context: AdminContext, fields: AdminFields) -> Any:
     return [_target_json(context, name) for name in sorted(_targets(context))]
 
 
-@changes("SetNotificationTarget", password=False, needs_quorum=True)
+@untyped_changes("SetNotificationTarget", password=False, needs_quorum=True)
 async def set_target(context: AdminContext, fields: AdminFields) -> Any:
     """Create a target, or replace its URL and token. An old token never goes to a new URL."""
     name, url = fields.text("name"), trim(fields.text("url"))
@@ -77,7 +77,7 @@ def _check_url(url: str, token: str) -> None:
         raise bad_request("Use either a token or a user name in the URL, not both.")
 
 
-@changes("DeleteNotificationTarget", password=False, needs_quorum=True)
+@untyped_changes("DeleteNotificationTarget", password=False, needs_quorum=True)
 async def delete_target(context: AdminContext, fields: AdminFields) -> Any:
     """Delete a target that no rule names. Each node drops the events that it still has for it."""
     name = fields.text("name")
@@ -96,7 +96,7 @@ async def delete_target(context: AdminContext, fields: AdminFields) -> Any:
     return None
 
 
-@changes("TestNotificationTarget", password=False)
+@untyped_changes("TestNotificationTarget", password=False)
 async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.text("name")
     fields.end()
@@ -107,7 +107,7 @@ async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
     return {"error": None}
 
 
-@reads("GetNotificationQueues", "node", refresh=False)
+@untyped_reads("GetNotificationQueues", "node", refresh=False)
 async def get_queues(context: AdminContext, fields: AdminFields) -> Any:
     events = context.storage.events
     queues = [

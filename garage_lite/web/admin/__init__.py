@@ -4,6 +4,7 @@ page and the manual.
     service        HTTP server and request routing
     operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
+    garage_clients accepts the extra fields that Garage's clients send
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document
     domain_check   /check, for on-demand TLS certificates
@@ -13,7 +14,8 @@ page and the manual.
     manual         serves the manual
     manual_search  finds sections of the manual
     markdown       Markdown to HTML, for the manual
+    api/           the types of requests and responses
     protocol/      declarations, context, request parsing, errors and authorization
     handlers/      operations on the cluster, nodes, buckets, keys and tokens
-    static/        the OpenAPI document, as JSON
+    static/        the OpenAPI document, generated from api/
 """

@@ -1,11 +1,7 @@
 """Loads the OpenAPI document of the Admin API from static/openapi.json.
 
-Every node serves the document for client generators. Operations and schemas have the same names as
-in Garage's document, so clients generated from either have the same types. The description of
-anything that Garage lacks starts with "Garage Lite".
-
-The file is edited by hand. tests/web/admin/test_openapi.py checks it against the table of
-operations and against real responses.
+Every node serves the document for client generators. `python -m tests.reference` generates the file
+from the types in api/, so that a node needs neither their source nor memory for them.
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import AdminFields, Authorize
-from garage_lite.web.admin.protocol.operation import AdminOperation, Body
+from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.protocol.operation import AdminOperation, Authorize, Body
 
 log = logging.getLogger(__name__)
 
@@ -49,22 +49,45 @@ async def call_authorized(
     Raises AdminError. Any other exception is a bug.
     """
     wanted = operation(context, name)
-    if wanted.body is Body.LIST:
-        parameters = {"nodes": parameters}
-    fields = AdminFields(parameters, authorize=authorize)
-    return await (_on_nodes if wanted.per_node else _run)(context, wanted, fields)
+    if wanted.per_node:
+        return await _on_nodes(context, wanted, parameters, authorize)
+    return await _run(context, wanted, parameters, authorize, "the request")
 
 
-async def _run(context: AdminContext, wanted: AdminOperation, fields: AdminFields) -> Any:
-    if not wanted.has_parameters:
-        fields.end()
+def _request(wanted: AdminOperation, parameters: Any, what: str) -> Any:
+    """Return the validated request. Raises AdminError."""
+    kind = wanted.signature.request_type()
+    if kind is None and parameters in (None, {}):
+        return None  # A node calls such operations itself, and needs no validator for them.
+    from garage_lite.web.admin.protocol.validation import from_query, validated
+
+    if wanted.body in (Body.NONE, Body.MEMBER) and not wanted.per_node:
+        parameters = from_query(parameters, kind)
+    return validated(parameters, kind, what)
+
+
+async def _run(
+    context: AdminContext, wanted: AdminOperation, parameters: Any, authorize: Authorize, what: str
+) -> Any:
+    if wanted.untyped_query is None:
+        arguments = [_request(wanted, parameters, what)]
+    else:
+        if wanted.body is Body.LIST:
+            parameters = {"nodes": parameters}
+        if wanted.list_member:
+            parameters = {wanted.list_member: parameters}
+        arguments = [fields := AdminFields(parameters, what, authorize)]
+        if not wanted.has_parameters:
+            fields.end()
+    if wanted.run.__code__.co_argcount == 3:
+        arguments.append(authorize)
     try:
         if wanted.refresh:
             # Reads may use the local catalog if the other nodes are unreachable. Changes still need
             # those nodes.
             with contextlib.suppress(*([] if wanted.needs_quorum else [Unavailable])):
                 await context.catalog.fetch_latest()
-        return await wanted.run(context, fields)
+        return await wanted.run(context, *arguments)
     except GarageLiteError as error:
         converted = as_admin_error(error)
         if converted.status >= 500:
@@ -73,14 +96,12 @@ async def _run(context: AdminContext, wanted: AdminOperation, fields: AdminField
 
 
 async def _on_nodes(
-    context: AdminContext, wanted: AdminOperation, fields: AdminFields
-) -> dict[str, Any]:
-    targets = matching_nodes(context, fields.text("node"))
-    body = fields.raw("body")
-    fields.end()
+    context: AdminContext, wanted: AdminOperation, parameters: Any, authorize: Authorize
+) -> Any:
+    from garage_lite.web.admin.api.common import NodeSelection
+    from garage_lite.web.admin.protocol.validation import validated
 
-    async def here() -> Any:
-        members = {wanted.list_member: body} if wanted.list_member else body
-        return await _run(context, wanted, AdminFields(members, "body", fields.authorize))
-
+    selection: NodeSelection = validated(parameters, NodeSelection)
+    targets, body = matching_nodes(context, selection["node"]), selection.get("body")
+    here = partial(_run, context, wanted, body, authorize, "body")
     return await on_nodes(context, wanted.name, targets, here, body, wanted.peer_seconds)

@@ -246,7 +246,9 @@ class AdminEndpoint:
         if wanted.bearer_member is not None:
             parameters = {**members, wanted.bearer_member: token}
         if wanted.body is not Body.NONE:
-            body = _parse_json(await _read_body(request))
+            from garage_lite.web.admin.garage_clients import known_body
+
+            body = known_body(wanted, _parse_json(await _read_body(request)))
             parameters = {**members, "body": body} if wanted.body is Body.MEMBER else body
         return await self._call(request, wanted, parameters)
 

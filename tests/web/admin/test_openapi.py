@@ -18,6 +18,7 @@ from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body
+from tests import openapi
 from tests.core.layout.build import GB
 from tests.notifications.receiver import receiver
 from tests.web.admin.checked_calls import CHECKER, Answers, of
@@ -86,6 +87,10 @@ def test_every_operation_is_described_and_garages_are_there() -> None:
         assert of(name)["operationId"] == name and of(name)["summary"] and of(name)["tags"]
         response = json.dumps(of(name)["responses"]["200"])
         assert (f"MultiResponse_Local{name}Response" in response) == wanted.per_node, name
+
+
+def test_the_file_is_what_the_types_give() -> None:
+    assert FILE.read_text("utf-8") == openapi.text(), "run `python -m tests.reference`"
 
 
 def test_the_file_has_no_duplicate_keys_or_dangling_references() -> None:

@@ -11,7 +11,7 @@ from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
 
 
-@changes("ListImportSourceBuckets", password=False, refresh=False)
+@untyped_changes("ListImportSourceBuckets", password=False, refresh=False)
 async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any:
     access = _access(fields)
     fields.end()
@@ -28,7 +28,7 @@ async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any
     return {"url": found.access.url, "buckets": found.buckets}
 
 
-@changes("StartImport", password=False, refresh=False)
+@untyped_changes("StartImport", password=False, refresh=False)
 async def start_import(context: AdminContext, fields: AdminFields) -> Any:
     from garage_lite.services.transfer.importing.record import ImportOptions
 
@@ -39,14 +39,14 @@ async def start_import(context: AdminContext, fields: AdminFields) -> Any:
     return _import_json(service, await service.start(access, buckets, options))
 
 
-@reads("ListImports", refresh=False)
+@untyped_reads("ListImports", refresh=False)
 async def list_imports(context: AdminContext, fields: AdminFields) -> Any:
     loader = context.services.find(IMPORTS)
     service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []
 
 
-@reads("GetImport", "id", refresh=False)
+@untyped_reads("GetImport", "id", refresh=False)
 async def get_import(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.text("id")
     fields.end()
@@ -54,7 +54,7 @@ async def get_import(context: AdminContext, fields: AdminFields) -> Any:
     return _import_json(service, service.find(wanted))
 
 
-@changes("CancelImport", password=False, refresh=False)
+@untyped_changes("CancelImport", password=False, refresh=False)
 async def cancel_import(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.text("id")
     fields.end()

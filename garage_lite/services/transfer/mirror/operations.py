@@ -11,7 +11,7 @@ from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.core.workers.runtime.lazy import Lazy
@@ -62,7 +62,7 @@ def _endpoint_options(fields: AdminFields) -> dict[str, str]:
     return {name: trim(value) for name, value in given.items()}
 
 
-@reads("ListMirrors")
+@untyped_reads("ListMirrors")
 async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
     loader = context.services.find(MIRRORS)
     mirrors = None if loader is None else await loader.existing()
@@ -75,7 +75,7 @@ async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("CreateMirror", password=False)
+@untyped_changes("CreateMirror", password=False)
 async def create_mirror(context: AdminContext, fields: AdminFields) -> Any:
     mirrors = await context.services.require(MIRRORS).get()
     from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
@@ -102,7 +102,7 @@ async def create_mirror(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, await mirrors.create(settings))
 
 
-@changes("UpdateMirror", password=False)
+@untyped_changes("UpdateMirror", password=False)
 async def update_mirror(context: AdminContext, fields: AdminFields) -> Any:
     mirrors = await context.services.require(MIRRORS).get()
     name, options, endpoint = fields.text("name"), _options(fields), _endpoint_options(fields)
@@ -110,7 +110,7 @@ async def update_mirror(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, await mirrors.update(name, options, endpoint))
 
 
-@changes("StartMirror", password=False)
+@untyped_changes("StartMirror", password=False)
 async def start_mirror(context: AdminContext, fields: AdminFields) -> Any:
     mirrors = await context.services.require(MIRRORS).get()
     name = fields.text("name")
@@ -118,7 +118,7 @@ async def start_mirror(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, mirrors.run_now(name))
 
 
-@changes("DeleteMirror", password=False, refresh=False)
+@untyped_changes("DeleteMirror", password=False, refresh=False)
 async def delete_mirror(context: AdminContext, fields: AdminFields) -> Any:
     mirrors = await context.services.require(MIRRORS).get()
     name = fields.text("name")

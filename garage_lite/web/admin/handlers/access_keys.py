@@ -28,7 +28,12 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
-from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
+from garage_lite.web.admin.protocol.operation import (
+    Body,
+    only_field,
+    untyped_changes,
+    untyped_reads,
+)
 
 _BUCKETS_PER_YIELD: Final = 20
 """Each may cost the evaluation of a policy."""
@@ -47,7 +52,7 @@ class _Changes(NamedTuple):
     create_bucket: bool | None
 
 
-@reads("ListKeys", "offset", "limit")
+@untyped_reads("ListKeys", "offset", "limit")
 async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     now_ms = context.clock.now_ms()
     return [
@@ -63,7 +68,7 @@ async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
+@untyped_reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
 async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
     return await keys_json(context, _page(context, fields))
 
@@ -92,7 +97,7 @@ async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[di
     return shown
 
 
-@reads(
+@untyped_reads(
     "GetKeyInfo",
     "id",
     "search",
@@ -109,7 +114,7 @@ async def get_key(context: AdminContext, fields: AdminFields) -> Any:
     return await key_json(context, key, show_secret=show_secret)
 
 
-@changes("CreateKey", password=False, members=MemberRule(Scope.NEW_KEY))
+@untyped_changes("CreateKey", password=False, members=MemberRule(Scope.NEW_KEY))
 async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     changes = _changes(fields)
     identity = await _read_identity(context, fields)
@@ -124,7 +129,7 @@ async def create_key(context: AdminContext, fields: AdminFields) -> Any:
     return await key_json(context, existing_key(context, key.id), show_secret=True)
 
 
-@changes("ImportKey", password=False)
+@untyped_changes("ImportKey", password=False)
 async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
     name = fields.optional_text("name")
@@ -138,7 +143,7 @@ async def import_key(context: AdminContext, fields: AdminFields) -> Any:
     return shown
 
 
-@changes(
+@untyped_changes(
     "UpdateKey",
     "id",
     password=False,
@@ -166,7 +171,7 @@ async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     return await key_json(context, existing_key(context, key.id))
 
 
-@changes(
+@untyped_changes(
     "DeleteKey",
     "id",
     body=Body.NONE,
@@ -180,7 +185,7 @@ async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
     await context.keys.delete(key.id)
 
 
-@changes("DeleteExpiredKeys", body=Body.NONE, password=False)
+@untyped_changes("DeleteExpiredKeys", body=Body.NONE, password=False)
 async def delete_expired_keys(context: AdminContext, fields: AdminFields) -> Any:
     return [{"id": key.id, "name": key.name.value} for key in await context.keys.delete_expired()]
 

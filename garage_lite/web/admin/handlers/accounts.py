@@ -24,7 +24,7 @@ from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 CONSOLE_URL: Final[ServiceKey[Callable[[], str | None]]] = ServiceKey()
 """Returns the console's address on the local network, if it has one. It may block."""
@@ -33,17 +33,17 @@ _FULL_ACCESS: Final = "CreateAdminToken"
 """The scope that a token needs in order to obtain an administrator's rights through an account."""
 
 
-@reads("ListAccounts")
+@untyped_reads("ListAccounts")
 async def list_accounts(context: AdminContext, fields: AdminFields) -> Any:
     return [_summary(context, each) async for each in yielding(context.catalog.accounts(), 10)]
 
 
-@reads("GetAccountInfo", "name")
+@untyped_reads("GetAccountInfo", "name")
 async def get_account(context: AdminContext, fields: AdminFields) -> Any:
     return await account_json(context, _named(context, fields))
 
 
-@changes("CreateAccount", password=True)
+@untyped_changes("CreateAccount", password=True)
 async def create_account(context: AdminContext, fields: AdminFields) -> Any:
     name, is_admin = fields.text("name"), fields.flag("administrator")
     settings, invites = (
@@ -79,7 +79,7 @@ def _switch(fields: Mapping[str, Any]) -> str | None:
     return None if not isinstance(disabled, bool) else "disabled" if disabled else "enabled"
 
 
-@changes("UpdateAccount", password=False, audit_variant=_switch)
+@untyped_changes("UpdateAccount", password=False, audit_variant=_switch)
 async def update_account(context: AdminContext, fields: AdminFields) -> Any:
     account = context.accounts.find(fields.text("name"))
     settings = _settings(context, fields, account)
@@ -105,7 +105,7 @@ def _settings(context: AdminContext, fields: AdminFields, old: Account | None) -
     return found
 
 
-@changes("SetAccountAdministrator", password=True)
+@untyped_changes("SetAccountAdministrator", password=True)
 async def set_administrator(context: AdminContext, fields: AdminFields) -> Any:
     if not fields.has("enabled"):
         raise bad_request("the request is missing the field `enabled`")
@@ -114,7 +114,7 @@ async def set_administrator(context: AdminContext, fields: AdminFields) -> Any:
     return await account_json(context, await context.accounts.set(account, admin=enabled))
 
 
-@changes("ResetAccount", password=True)
+@untyped_changes("ResetAccount", password=True)
 async def reset_account(context: AdminContext, fields: AdminFields) -> Any:
     """Remove the password and the second factor, and create a link that sets a new password."""
     account, accounts = _named(context, fields), context.accounts
@@ -125,7 +125,7 @@ async def reset_account(context: AdminContext, fields: AdminFields) -> Any:
     return await _with_invitation(context, account, code)
 
 
-@changes("EndAccountLogins", password=False)
+@untyped_changes("EndAccountLogins", password=False)
 async def end_logins(context: AdminContext, fields: AdminFields) -> Any:
     account = _named(context, fields)
     if account.is_admin:
@@ -133,12 +133,12 @@ async def end_logins(context: AdminContext, fields: AdminFields) -> Any:
     return await account_json(context, await context.accounts.end_logins(account))
 
 
-@changes("DeleteAccount", password=True)
+@untyped_changes("DeleteAccount", password=True)
 async def delete_account(context: AdminContext, fields: AdminFields) -> Any:
     await context.accounts.delete(_named(context, fields))
 
 
-@changes("AllowBucketAccount", password=False)
+@untyped_changes("AllowBucketAccount", password=False)
 async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
     keeps, exact = keeps_versions(fields), fields.flag("exact")
     account, bucket, folder, level = await _grant(context, fields, exact=exact, lists=True)
@@ -150,7 +150,7 @@ async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
     return await account_json(context, await context.accounts.allow(account, bucket, folder, level))
 
 
-@changes("DenyBucketAccount", password=False)
+@untyped_changes("DenyBucketAccount", password=False)
 async def deny_account(context: AdminContext, fields: AdminFields) -> Any:
     exact = fields.flag("exact")
     grant = await _grant(context, fields, exact=exact, lists=False)

@@ -11,7 +11,7 @@ from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 from garage_lite.web.site.host import ascii_name
 
 PROXY_SETTING: Final = "public-endpoint"
@@ -30,12 +30,12 @@ def public_site_url(context: AdminContext, alias: str) -> str | None:
     return None if context.domain is None else context.domain.site_url(alias)
 
 
-@reads("GetPublicAddresses", refresh=False)
+@untyped_reads("GetPublicAddresses", refresh=False)
 async def get_addresses(context: AdminContext, fields: AdminFields) -> Any:
     return _addresses_json(context)
 
 
-@changes("SetPublicEndpoint", password=False, refresh=False)
+@untyped_changes("SetPublicEndpoint", password=False, refresh=False)
 async def set_endpoint(context: AdminContext, fields: AdminFields) -> Any:
     """Set the S3 address of the owner's proxy for the whole cluster. An empty URL removes it."""
     text = trim(fields.text("url"))

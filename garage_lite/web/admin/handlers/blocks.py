@@ -19,7 +19,7 @@ from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 _RETRIES_MAX: Final = 10_000
 """Maximum number of blocks in one RetryBlockResync request."""
@@ -32,7 +32,7 @@ _REFERENCES_MAX: Final = 10_000
 """Maximum number of references to one block that are resolved at once."""
 
 
-@reads("ListBlockErrors", "node", refresh=False)
+@untyped_reads("ListBlockErrors", "node", refresh=False)
 async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
     now_us = context.clock.now_us()
     shown = []
@@ -50,7 +50,7 @@ async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
     return shown
 
 
-@changes("RetryBlockResync", "node", password=False, refresh=False)
+@untyped_changes("RetryBlockResync", "node", password=False, refresh=False)
 async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
     """Resync blocks now, as if they had never failed."""
     every, named = fields.flag("all"), fields.texts("blockHashes")
@@ -69,7 +69,7 @@ async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
     return {"count": len(blocks)}
 
 
-@reads("GetBlockInfo", "node", post=Body.MEMBER)
+@untyped_reads("GetBlockInfo", "node", post=Body.MEMBER)
 async def get_block_info(context: AdminContext, fields: AdminFields) -> Any:
     text = fields.text("blockHash")
     fields.end()
@@ -82,7 +82,7 @@ async def get_block_info(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("PurgeBlocks", "node", password=True, list_member="blockHashes")
+@untyped_changes("PurgeBlocks", "node", password=True, list_member="blockHashes")
 async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
     """Delete every version and upload that references one of the given lost blocks."""
     named = fields.texts("blockHashes")

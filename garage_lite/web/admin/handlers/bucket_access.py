@@ -11,17 +11,17 @@ from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, exist
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 
-@reads("GetBucketPolicy", "bucketId")
+@untyped_reads("GetBucketPolicy", "bucketId")
 async def get_policy(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     fields.end()
     return {"policy": POLICY.value(bucket)}
 
 
-@changes("SetBucketPolicy", password=False)
+@untyped_changes("SetBucketPolicy", password=False)
 async def set_policy(context: AdminContext, fields: AdminFields) -> Any:
     bucket, text = existing_bucket(context, fields.text("bucketId")), fields.text("policy")
     fields.end()
@@ -29,7 +29,7 @@ async def set_policy(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("DeleteBucketPolicy", password=False)
+@untyped_changes("DeleteBucketPolicy", password=False)
 async def delete_policy(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     fields.end()
@@ -37,7 +37,7 @@ async def delete_policy(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("SetBucketPublicAccessBlock", password=False)
+@untyped_changes("SetBucketPublicAccessBlock", password=False)
 async def set_public_access_block(context: AdminContext, fields: AdminFields) -> Any:
     """Turn all four settings of the block on, or remove the block."""
     bucket = existing_bucket(context, fields.text("bucketId"))
@@ -46,7 +46,7 @@ async def set_public_access_block(context: AdminContext, fields: AdminFields) ->
     return await bucket_json(context, bucket.id)
 
 
-@changes("SetBucketPublic", password=False)
+@untyped_changes("SetBucketPublic", password=False)
 async def set_public(context: AdminContext, fields: AdminFields) -> Any:
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled:
@@ -58,7 +58,7 @@ async def set_public(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("SetBucketObjectAcls", password=False)
+@untyped_changes("SetBucketObjectAcls", password=False)
 async def set_object_acls(context: AdminContext, fields: AdminFields) -> Any:
     bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
     if enabled != has_object_acls(bucket):

@@ -11,10 +11,10 @@ from garage_lite.web.admin.handlers.bucket_access import read_enabled
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 
-@changes("SetBucketEncryption", password=False)
+@untyped_changes("SetBucketEncryption", password=False)
 async def set_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     document = (ENCRYPTION.value(bucket) or default_document()) if read_enabled(fields) else None
@@ -22,12 +22,12 @@ async def set_bucket_encryption(context: AdminContext, fields: AdminFields) -> A
     return await bucket_json(context, bucket.id)
 
 
-@reads("GetNewBucketEncryption")
+@untyped_reads("GetNewBucketEncryption")
 async def get_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
     return {"enabled": bool(context.catalog.setting(NEW_BUCKETS_SETTING))}
 
 
-@changes("SetNewBucketEncryption", password=False)
+@untyped_changes("SetNewBucketEncryption", password=False)
 async def set_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
     if enabled := read_enabled(fields):
         context.features.require_storable(Feature.ENCRYPTION)

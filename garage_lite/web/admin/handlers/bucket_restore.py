@@ -15,14 +15,14 @@ from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_date_ms
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 
 def _audit_variant(fields: Mapping[str, Any]) -> str | None:
     return "preview" if "to" in fields and not fields.get("confirm") else None
 
 
-@changes("RestoreBucket", password=False, audit_variant=_audit_variant)
+@untyped_changes("RestoreBucket", password=False, audit_variant=_audit_variant)
 async def restore_bucket(context: AdminContext, fields: AdminFields) -> Any:
     """Start a preview or, with `confirm`, a restore."""
     bucket, to = fields.text("bucketId"), fields.text("to")
@@ -33,34 +33,34 @@ async def restore_bucket(context: AdminContext, fields: AdminFields) -> Any:
     return _restore_json(jobs.start(RestoreJob(jobs.services, latest, point, preview=not confirm)))
 
 
-@reads("ListBucketRestores", "bucketId")
+@untyped_reads("ListBucketRestores", "bucketId")
 async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
     return [_restore_json(job) for job in await job_reports(context, fields, RestoreJob.kind)]
 
 
-@changes("CancelBucketRestore", password=False)
+@untyped_changes("CancelBucketRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
     return _restore_json(await cancel_job(context, fields, RestoreJob.kind, missing))
 
 
-@reads("PreviewBucketPurge", post=Body.WHOLE)
+@untyped_reads("PreviewBucketPurge", post=Body.WHOLE)
 async def preview_purge(context: AdminContext, fields: AdminFields) -> Any:
     return await _start_purge(context, fields, preview=True)
 
 
-@changes("PurgeBucketWrites", password=True)
+@untyped_changes("PurgeBucketWrites", password=True)
 async def purge_writes(context: AdminContext, fields: AdminFields) -> Any:
     """This is an operation of its own, because it needs more trust than a preview."""
     return await _start_purge(context, fields, preview=False)
 
 
-@reads("ListBucketPurges", "bucketId")
+@untyped_reads("ListBucketPurges", "bucketId")
 async def list_purges(context: AdminContext, fields: AdminFields) -> Any:
     return [_purge_json(context, job) for job in await job_reports(context, fields, PurgeJob.kind)]
 
 
-@changes("CancelBucketPurge", password=False)
+@untyped_changes("CancelBucketPurge", password=False)
 async def cancel_purge(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no purge of this bucket with that id."
     return _purge_json(context, await cancel_job(context, fields, PurgeJob.kind, missing))

@@ -38,13 +38,18 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_id
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
-from garage_lite.web.admin.protocol.operation import Body, changes, only_field, reads
+from garage_lite.web.admin.protocol.operation import (
+    Body,
+    only_field,
+    untyped_changes,
+    untyped_reads,
+)
 
 MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
-@reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
+@untyped_reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     return [
         {
@@ -59,7 +64,7 @@ async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
+@untyped_reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
 async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
     return await buckets_json(context, _page(context, fields))
 
@@ -77,7 +82,9 @@ def page_of_buckets(buckets: Sequence[Bucket], fields: AdminFields) -> list[Buck
     return [bucket for bucket in buckets if bucket.id >= start][:limit]
 
 
-@reads("GetBucketInfo", "id", "globalAlias", "search", members=MemberRule(Scope.BUCKET, ("id",)))
+@untyped_reads(
+    "GetBucketInfo", "id", "globalAlias", "search", members=MemberRule(Scope.BUCKET, ("id",))
+)
 async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
     wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
     fields.end()
@@ -114,7 +121,9 @@ async def _identities_json(context: AdminContext, bucket: Bucket) -> dict[str, A
     return shown
 
 
-@changes("CreateBucket", password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",)))
+@untyped_changes(
+    "CreateBucket", password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",))
+)
 async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
     global_alias = fields.optional_text("globalAlias")
     local_alias = fields.inner("localAlias", _local_alias)
@@ -130,7 +139,7 @@ def _local_alias(fields: AdminFields) -> LocalAlias:
     return LocalAlias(key_id, name, fields.inner("allow", read_permissions) or Permission.NONE)
 
 
-@changes(
+@untyped_changes(
     "UpdateBucket",
     "id",
     password=False,
@@ -149,7 +158,7 @@ async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes(
+@untyped_changes(
     "DeleteBucket",
     "id",
     body=Body.NONE,
@@ -163,7 +172,7 @@ async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
     await context.buckets.delete(bucket.id)
 
 
-@changes("CleanupIncompleteUploads", password=False)
+@untyped_changes("CleanupIncompleteUploads", password=False)
 async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     older_than_ms = fields.number("olderThanSecs") * 1000
@@ -174,14 +183,14 @@ async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields)
     return {"uploadsDeleted": count}
 
 
-@changes("AllowBucketKey", password=False)
+@untyped_changes("AllowBucketKey", password=False)
 async def allow_key(context: AdminContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
-@changes("DenyBucketKey", password=False)
+@untyped_changes("DenyBucketKey", password=False)
 async def deny_key(context: AdminContext, fields: AdminFields) -> Any:
     bucket, key_id, permissions = _permission_change(context, fields)
     await context.buckets.deny(bucket, key_id, permissions)
@@ -200,7 +209,7 @@ def _permission_change(
     return bucket.id, existing_key(context, key_id).id, permissions
 
 
-@changes(
+@untyped_changes(
     "AddBucketAlias",
     password=False,
     members=MemberRule(Scope.NEW_ALIAS, ("bucketId", "globalAlias"), owner=True, renames=True),
@@ -214,7 +223,7 @@ async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-@changes(
+@untyped_changes(
     "RemoveBucketAlias",
     password=False,
     members=MemberRule(

@@ -13,7 +13,7 @@ from garage_lite.web.admin.handlers.layout import role_json
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import reads
+from garage_lite.web.admin.protocol.operation import untyped_reads
 
 _NAME_CHARS_MAX: Final = 253
 _DETAILS: Final = frozenset(
@@ -120,7 +120,7 @@ def reports_no_space(context: AdminContext, node: NodeId) -> bool | None:
     return is_out if isinstance(is_out, bool) else None
 
 
-@reads("GetClusterStatus", "details", refresh=False, token=TokenCheck.CACHED)
+@untyped_reads("GetClusterStatus", "details", refresh=False, token=TokenCheck.CACHED)
 async def get_status(context: AdminContext, fields: AdminFields) -> Any:
     """Return the status of all nodes.
 

@@ -9,10 +9,10 @@ from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 
-@reads("ListClusterKeys")
+@untyped_reads("ListClusterKeys")
 async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     """List the keys as this node knows them. This works without a quorum."""
     if context.storage.keyring.records():
@@ -20,13 +20,13 @@ async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@changes("RotateClusterKey", body=Body.NONE, password=False, needs_quorum=True)
+@untyped_changes("RotateClusterKey", body=Body.NONE, password=False, needs_quorum=True)
 async def rotate(context: AdminContext, fields: AdminFields) -> Any:
     await context.storage.keyring.rotate()
     return await _listing(context)
 
 
-@changes("ImportClusterKeys", password=False, needs_quorum=True)
+@untyped_changes("ImportClusterKeys", password=False, needs_quorum=True)
 async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
     """Restore this cluster's keys from the text of a recovery kit or of a key file."""
     kit, phrase = fields.optional_text("kit"), fields.optional_text("phrase")
@@ -42,7 +42,7 @@ async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@changes("MarkClusterKeysSaved", password=False, needs_quorum=True)
+@untyped_changes("MarkClusterKeysSaved", password=False, needs_quorum=True)
 async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
     """Record that the caller has stored a kit, or another copy of these keys, off the node."""
     ids = fields.raw("ids")
@@ -56,7 +56,7 @@ async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@changes("GiveUpClusterKey", password=True, needs_quorum=True)
+@untyped_changes("GiveUpClusterKey", password=True, needs_quorum=True)
 async def give_up(context: AdminContext, fields: AdminFields) -> Any:
     key_id = fields.text("id")
     fields.end()

@@ -10,13 +10,13 @@ from garage_lite.web.admin.handlers.disks import named_disk
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 if TYPE_CHECKING:
     from garage_lite.core.workers.block.emptying.service import EmptyingStatus
 
 
-@changes("RemoveDisk", "node", password=True, refresh=False)
+@untyped_changes("RemoveDisk", "node", password=True, refresh=False)
 async def remove_disk(context: AdminContext, fields: AdminFields) -> Any:
     """Start to move a disk's data to the other disks, preferably to `target`."""
     name, target_name = fields.text("disk"), fields.optional_text("target")
@@ -28,7 +28,7 @@ async def remove_disk(context: AdminContext, fields: AdminFields) -> Any:
     return job_json(await context.workers.emptying.start(source, target, is_gone=is_gone))
 
 
-@changes("CancelDiskJob", "node", password=False, refresh=False)
+@untyped_changes("CancelDiskJob", "node", password=False, refresh=False)
 async def cancel_disk_job(context: AdminContext, fields: AdminFields) -> Any:
     """Stop emptying a disk, and use it again."""
     name = fields.text("disk")
@@ -37,7 +37,7 @@ async def cancel_disk_job(context: AdminContext, fields: AdminFields) -> Any:
     return {}
 
 
-@reads("GetDiskJobs", "node", refresh=False)
+@untyped_reads("GetDiskJobs", "node", refresh=False)
 async def get_disk_jobs(context: AdminContext, fields: AdminFields) -> Any:
     return {"jobs": [job_json(each) for each in context.workers.emptying_statuses()]}
 

@@ -13,10 +13,10 @@ from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 
-@reads("ListDisks", "node", refresh=False)
+@untyped_reads("ListDisks", "node", refresh=False)
 async def list_disks(context: AdminContext, fields: AdminFields) -> Any:
     """List the disks with their states. A disk with both metadata and data is listed once."""
     node = context.facts.node
@@ -33,7 +33,7 @@ def as_shown(context: AdminContext, disk: DiskStatus) -> DiskStatus:
     return replace(disk, health=with_stopped_store(disk.health, failure, context.clock.now_ms()))
 
 
-@changes("AcknowledgeDisk", "node", password=False, refresh=False)
+@untyped_changes("AcknowledgeDisk", "node", password=False, refresh=False)
 async def acknowledge_disk(context: AdminContext, fields: AdminFields) -> Any:
     """End the warning about a failing disk, until it has another error or SMART gets worse."""
     name = fields.text("disk")

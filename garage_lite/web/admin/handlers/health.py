@@ -27,13 +27,13 @@ from garage_lite.web.admin.handlers.health_reports import (
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 EVENTS_SHOWN_MAX: Final = 500
 _PROBE_US: Final = 1_000_000
 
 
-@reads("ListClusterEvents", refresh=False)
+@untyped_reads("ListClusterEvents", refresh=False)
 async def list_events(context: AdminContext, fields: AdminFields) -> Any:
     """List the events of all nodes, newest first."""
     me = context.facts.node
@@ -85,7 +85,7 @@ class FaultProbe:
             return True
 
 
-@reads("GetClusterHealth", refresh=False, token=TokenCheck.CACHED)
+@untyped_reads("GetClusterHealth", refresh=False, token=TokenCheck.CACHED)
 async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
     is_degraded = await has_fault(context)
@@ -102,7 +102,7 @@ async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@reads("ListClusterTroubles", refresh=False)
+@untyped_reads("ListClusterTroubles", refresh=False)
 async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     """List the current problems of all nodes with their remedies, and the notices."""
     state = await cluster_state(context, ask_peers=True)
@@ -132,14 +132,14 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@reads("PreviewLostNodeRemoval", refresh=False)
+@untyped_reads("PreviewLostNodeRemoval", refresh=False)
 async def preview_lost_node_removal(context: AdminContext, fields: AdminFields) -> Any:
     from garage_lite.web.admin.handlers.lost_nodes import preview
 
     return await preview(context)
 
 
-@changes("RemoveLostNodes", password=True, refresh=False)
+@untyped_changes("RemoveLostNodes", password=True, refresh=False)
 async def remove_lost_nodes(context: AdminContext, fields: AdminFields) -> Any:
     from garage_lite.web.admin.handlers.lost_nodes import remove
 

@@ -37,7 +37,7 @@ from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.health_probes import display_name, observe
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import reads
+from garage_lite.web.admin.protocol.operation import untyped_reads
 
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""
@@ -54,7 +54,7 @@ class ClusterState(NamedTuple):
     """The response of each node that reported, by hex id."""
 
 
-@reads("GetNodeHealth", "node", refresh=False, peer_seconds=REPORT_SECONDS)
+@untyped_reads("GetNodeHealth", "node", refresh=False, peer_seconds=REPORT_SECONDS)
 async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
     """Return what this node knows about its own disks, blocks and clock."""
     seen = await observe(context)

@@ -24,7 +24,7 @@ from garage_lite.web.admin.handlers.durability import (
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 log = logging.getLogger(__name__)
 
@@ -122,7 +122,7 @@ def _percent(part: int, whole: int) -> str:
     return f"{100 * part / whole if whole else 0:.1f}"
 
 
-@reads("GetClusterLayout", "details", refresh=False)
+@untyped_reads("GetClusterLayout", "details", refresh=False)
 async def get_layout(context: AdminContext, fields: AdminFields) -> Any:
     """Return the layout. Only with `details` does it have fields that Garage does not."""
     details = fields.query_flag("details")
@@ -144,7 +144,7 @@ def _computation_json(history: LayoutHistory, found: Statistics) -> dict[str, An
     return {"message": message, "statistics": statistics_json(found)}
 
 
-@reads("GetClusterLayoutHistory", refresh=False)
+@untyped_reads("GetClusterLayoutHistory", refresh=False)
 async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     history = context.layout.history
     versions = []
@@ -179,7 +179,7 @@ async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("UpdateClusterLayout", password=False, refresh=False)
+@untyped_changes("UpdateClusterLayout", password=False, refresh=False)
 async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     changes = dict(_role_change(change) for change in fields.optional_list("roles") or [])
     redundancy = fields.inner("parameters", _zone_redundancy)
@@ -192,7 +192,7 @@ async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     return layout_json(context.layout.history)
 
 
-@reads("PreviewClusterLayoutChanges", "details", post=Body.NONE, refresh=False)
+@untyped_reads("PreviewClusterLayoutChanges", "details", post=Body.NONE, refresh=False)
 async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
     details = fields.query_flag("details")
     fields.end()
@@ -204,7 +204,7 @@ async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
     return _computation_json(history, found) | {"newLayout": new}
 
 
-@changes("ApplyClusterLayout", password=True, refresh=False)
+@untyped_changes("ApplyClusterLayout", password=True, refresh=False)
 async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     version = fields.number("version")
     fields.end()
@@ -213,7 +213,7 @@ async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
     return _computation_json(history, found) | {"layout": layout_json(history)}
 
 
-@changes("ClusterLayoutSkipDeadNodes", password=True, refresh=False)
+@untyped_changes("ClusterLayoutSkipDeadNodes", password=True, refresh=False)
 async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     version, allow = fields.number("version"), fields.flag("allowMissingData")
     fields.end()
@@ -224,7 +224,7 @@ async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("RevertClusterLayout", body=Body.NONE, password=False, refresh=False)
+@untyped_changes("RevertClusterLayout", body=Body.NONE, password=False, refresh=False)
 async def revert_layout(context: AdminContext, fields: AdminFields) -> Any:
     await context.layout.revert()
     return layout_json(context.layout.history)

@@ -11,18 +11,18 @@ from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 _KINDS: Final = {kind.value: kind for kind in LossKind}
 
 
-@reads("ListLosses", "node", refresh=False)
+@untyped_reads("ListLosses", "node", refresh=False)
 async def list_losses(context: AdminContext, fields: AdminFields) -> Any:
     """List the unaccepted losses, and what is kept until they are accepted."""
     return _report(context, await context.workers.losses.refresh())
 
 
-@changes("AcceptLosses", "node", password=True, refresh=False)
+@untyped_changes("AcceptLosses", "node", password=True, refresh=False)
 async def accept_losses(context: AdminContext, fields: AdminFields) -> Any:
     """Accept the losses of the given kinds, or all. The response lists those that were accepted."""
     named = fields.texts("kinds")

@@ -14,13 +14,13 @@ from garage_lite.core.wire.discovery.reachability import assess_reachability, is
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 PORTS: Final = "router-ports"
 """The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""
 
 
-@changes("SetRouterPort", password=False, refresh=False)
+@untyped_changes("SetRouterPort", password=False, refresh=False)
 async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
     """Enable or disable port mapping, which is off by default.
 
@@ -66,7 +66,7 @@ def router_json(port: RouterPort | None) -> dict[str, Any] | None:
     }
 
 
-@reads("CheckReachability", post=Body.NONE, refresh=False)
+@untyped_reads("CheckReachability", post=Body.NONE, refresh=False)
 async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
     """Request that peers dial this node back. This takes several seconds."""
     mesh = context.require_mesh()

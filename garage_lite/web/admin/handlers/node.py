@@ -26,7 +26,7 @@ from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 COMPACT_SECONDS: Final = 6 * 3600.0
 """Long enough to rewrite all metadata on a small board."""
@@ -37,7 +37,7 @@ _COUNT_SECONDS: Final = 3.0
 """How long a new storage limit waits for the first count, so that a small node reports its size."""
 
 
-@reads("GetNodeInfo", "node", refresh=False)
+@untyped_reads("GetNodeInfo", "node", refresh=False)
 async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
@@ -65,7 +65,7 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
     return shown | await partitions_json(context)
 
 
-@changes("SetNodeStorageLimit", "node", password=False, refresh=False)
+@untyped_changes("SetNodeStorageLimit", "node", password=False, refresh=False)
 async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
     limit = fields.optional_number("limit")
     fields.end()
@@ -74,7 +74,7 @@ async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
     return storage_limit_json(context)
 
 
-@reads("GetNodeStatistics", "node", refresh=False)
+@untyped_reads("GetNodeStatistics", "node", refresh=False)
 async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
@@ -142,7 +142,7 @@ def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
     ]
 
 
-@changes(
+@untyped_changes(
     "CreateMetadataSnapshot",
     "node",
     body=Body.NONE,
@@ -158,7 +158,7 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
-@changes(
+@untyped_changes(
     "CompactMetadata",
     "node",
     body=Body.NONE,
@@ -176,7 +176,7 @@ async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes("LaunchRepairOperation", "node", password=False, refresh=False)
+@untyped_changes("LaunchRepairOperation", "node", password=False, refresh=False)
 async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.raw("repairType")
     fields.end()

@@ -14,10 +14,10 @@ from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, exist
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes
+from garage_lite.web.admin.protocol.operation import untyped_changes
 
 
-@changes("SetBucketObjectLock", password=False)
+@untyped_changes("SetBucketObjectLock", password=False)
 async def set_object_lock(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     default = fields.inner("defaultRetention", _read_retention)
@@ -31,7 +31,7 @@ async def set_object_lock(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("SetBucketMaxRetention", password=False)
+@untyped_changes("SetBucketMaxRetention", password=False)
 async def set_max_retention(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     days, remove = fields.optional_number("days"), fields.flag("remove")

@@ -17,7 +17,7 @@ from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import reads
+from garage_lite.web.admin.protocol.operation import untyped_reads
 
 BLOCKS_MAX: Final = 10_000
 """Maximum number of blocks in one response, summed over all versions."""
@@ -27,7 +27,7 @@ VERSIONS_MAX: Final = 1000
 """Maximum number of versions shown (the newest ones), and of uploads."""
 
 
-@reads("InspectObject", "bucketId", "key")
+@untyped_reads("InspectObject", "bucketId", "key")
 async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = fields.text("key")

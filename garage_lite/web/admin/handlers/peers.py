@@ -18,7 +18,7 @@ from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
@@ -26,7 +26,7 @@ INVITATION_SECONDS: Final = 24 * 3600
 _NOT_AN_ID: Final = "a node id must be 64 hexadecimal digits"
 
 
-@changes("ConnectClusterNodes", body=Body.LIST, password=False, refresh=False)
+@untyped_changes("ConnectClusterNodes", body=Body.LIST, password=False, refresh=False)
 async def connect_nodes(context: AdminContext, fields: AdminFields) -> Any:
     """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
     texts = fields.texts("nodes")
@@ -49,7 +49,7 @@ async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
     return {"success": True, "error": None}
 
 
-@changes("InviteClusterNode", password=False, refresh=False)
+@untyped_changes("InviteClusterNode", password=False, refresh=False)
 async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
     """Create a join string for one new node."""
     seconds = fields.optional_number("expiresInSecs")
@@ -73,14 +73,14 @@ def cluster_name(context: AdminContext) -> str:
     return ""
 
 
-@reads("ListClusterInvitations", refresh=False)
+@untyped_reads("ListClusterInvitations", refresh=False)
 async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
     """List this node's valid invitations, ordered by expiration."""
     found = sorted(context.require_mesh().admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
-@changes("RevokeClusterInvitation", password=False, refresh=False)
+@untyped_changes("RevokeClusterInvitation", password=False, refresh=False)
 async def revoke_invitation(context: AdminContext, fields: AdminFields) -> Any:
     """Revoke the invitation with the given id prefix, and return it."""
     prefix = fields.text("id")
@@ -96,7 +96,7 @@ def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
     }
 
 
-@changes("AdmitClusterNode", password=False, refresh=False, audit_id="node")
+@untyped_changes("AdmitClusterNode", password=False, refresh=False, audit_id="node")
 async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     """Admit a node by its public key, even if it was removed earlier."""
     node = node_id(fields.text("id"), _NOT_AN_ID)
@@ -104,7 +104,7 @@ async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
     await context.require_mesh().admission.admit(node)
 
 
-@changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
+@untyped_changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
 async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
     """Ban a node's key from the cluster until it is admitted again."""
     node = node_id(fields.text("id"), _NOT_AN_ID)

@@ -51,7 +51,7 @@ from garage_lite.web.admin.handlers.object_lock import parse_mode
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import changes
+from garage_lite.web.admin.protocol.operation import untyped_changes
 
 VAULT_DAYS: Final = 30
 _ABORT_DAYS: Final = 7
@@ -60,7 +60,7 @@ _TRIES_MAX: Final = 10
 """Attempts to change a policy that other requests change at the same time."""
 
 
-@changes("AllowBucketKeyPrefix", password=False)
+@untyped_changes("AllowBucketKeyPrefix", password=False)
 async def allow_prefix(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key = existing_key(context, fields.text("accessKeyId"))
@@ -81,7 +81,7 @@ async def allow_prefix(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("RemoveBucketKeyPreset", password=False)
+@untyped_changes("RemoveBucketKeyPreset", password=False)
 async def remove_preset(context: AdminContext, fields: AdminFields) -> Any:
     bucket = existing_bucket(context, fields.text("bucketId"))
     key_id, text = fields.text("accessKeyId"), fields.optional_text("prefix")
@@ -104,7 +104,7 @@ async def remove_preset(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@changes("CreateVault", password=False)
+@untyped_changes("CreateVault", password=False)
 async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
     name, days = fields.text("globalAlias"), fields.optional_number("days")
     mode, key_id = fields.optional_text("mode"), fields.optional_text("accessKeyId")

@@ -18,14 +18,14 @@ from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 from garage_lite.web.i18n import translate
 
 KITS: Final = "recovery-kits"
 _LINE_CHARS: Final = 72
 
 
-@changes("CreateRecoveryKit", body=Body.NONE, password=True, refresh=False)
+@untyped_changes("CreateRecoveryKit", body=Body.NONE, password=True, refresh=False)
 async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
     mesh = context.require_mesh()
@@ -62,7 +62,7 @@ def _scope(kit: RecoveryKit) -> str:
     return f"{translate('en', 'kit.hint')} {translate('en', more)}"
 
 
-@reads("ListRecoveryKits", refresh=False)
+@untyped_reads("ListRecoveryKits", refresh=False)
 async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
     """Report for each node in the layout whether its last kit was created under the current layout
     version. No kit is current while a cluster key that is in use has not been saved."""

@@ -15,7 +15,7 @@ from garage_lite.web.admin.handlers.cluster import nodes_json
 from garage_lite.web.admin.handlers.layout import align_columns
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import reads
+from garage_lite.web.admin.protocol.operation import untyped_reads
 
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"
@@ -34,7 +34,7 @@ class _FreeSpace(NamedTuple):
 
 
 # A count may lag by a moment, and the overview must not wait for nodes that hang.
-@reads("GetClusterStatistics", refresh=False)
+@untyped_reads("GetClusterStatistics", refresh=False)
 async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
     totals = await stored_totals(context)
     nodes = await nodes_json(context)

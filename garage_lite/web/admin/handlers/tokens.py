@@ -13,7 +13,7 @@ from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256
@@ -22,14 +22,14 @@ SCOPE_CHARS_MAX: Final = 128
 them."""
 
 
-@reads("ListAdminTokens")
+@untyped_reads("ListAdminTokens")
 async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
     configured = [_configured_json(*each) for each in context.access.configured.items()]
     tokens = yielding(context.catalog.admin_tokens())
     return configured + [_token_json(context, each) async for each in tokens]
 
 
-@reads("GetAdminTokenInfo", "id", "search")
+@untyped_reads("GetAdminTokenInfo", "id", "search")
 async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id, search = fields.optional_text("id"), fields.optional_text("search")
     fields.end()
@@ -40,7 +40,7 @@ async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, context.access.tokens.find(search or ""))
 
 
-@reads("GetCurrentAdminTokenInfo", token=TokenCheck.ANY, bearer_member="admin_token")
+@untyped_reads("GetCurrentAdminTokenInfo", token=TokenCheck.ANY, bearer_member="admin_token")
 async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     """Describe the token that the request was made with."""
     text = fields.text("admin_token")
@@ -54,7 +54,7 @@ async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, token)
 
 
-@changes("CreateAdminToken", password=True)
+@untyped_changes("CreateAdminToken", password=True)
 async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     change = _change(fields)
     fields.end()
@@ -65,7 +65,7 @@ async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     return {"secretToken": text, **_token_json(context, token)}
 
 
-@changes("UpdateAdminToken", "id", password=True, audit_id="tokenId")
+@untyped_changes("UpdateAdminToken", "id", password=True, audit_id="tokenId")
 async def update_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     change = fields.inner("body", _change) or TokenChange()
@@ -74,14 +74,14 @@ async def update_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, _existing(context, token_id))
 
 
-@changes("DeleteAdminToken", "id", body=Body.NONE, password=False, audit_id="tokenId")
+@untyped_changes("DeleteAdminToken", "id", body=Body.NONE, password=False, audit_id="tokenId")
 async def delete_token(context: AdminContext, fields: AdminFields) -> Any:
     token_id = _existing(context, fields.text("id")).id
     fields.end()
     await context.access.tokens.delete(token_id)
 
 
-@changes("DeleteExpiredAdminTokens", body=Body.NONE, password=False)
+@untyped_changes("DeleteExpiredAdminTokens", body=Body.NONE, password=False)
 async def delete_expired_tokens(context: AdminContext, fields: AdminFields) -> Any:
     deleted = await context.access.tokens.delete_expired()
     return [{"id": token.id, "name": token.name.value} for token in deleted]

@@ -19,7 +19,7 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
 
 EMPTYING_STEPS_MAX: Final = 40
 EMPTYING_US: Final = 2_000_000
@@ -29,7 +29,7 @@ _POSITION: Final = (
 )
 
 
-@changes(
+@untyped_changes(
     "SetBucketVersioning",
     password=False,
     members=MemberRule(Scope.BUCKET, actions=("s3:PutBucketVersioning",), when_full=True),
@@ -43,7 +43,7 @@ async def set_versioning(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@reads(
+@untyped_reads(
     "GetBucketVersionUsage",
     "bucketId",
     "after",
@@ -63,7 +63,7 @@ async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@changes(
+@untyped_changes(
     "EmptyBucket",
     password=False,
     audit_batches=True,

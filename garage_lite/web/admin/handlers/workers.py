@@ -8,10 +8,10 @@ from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, changes, reads
+from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
 
 
-@reads("ListWorkers", "node", post=Body.MEMBER, refresh=False)
+@untyped_reads("ListWorkers", "node", post=Body.MEMBER, refresh=False)
 async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
     busy_only, error_only = fields.flag("busyOnly"), fields.flag("errorOnly")
     fields.end()
@@ -23,7 +23,7 @@ async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@reads("GetWorkerInfo", "node", post=Body.MEMBER, refresh=False)
+@untyped_reads("GetWorkerInfo", "node", post=Body.MEMBER, refresh=False)
 async def get_worker(context: AdminContext, fields: AdminFields) -> Any:
     wanted = fields.number("id")
     fields.end()
@@ -59,7 +59,7 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
     }
 
 
-@reads("GetWorkerVariable", "node", post=Body.MEMBER, refresh=False)
+@untyped_reads("GetWorkerVariable", "node", post=Body.MEMBER, refresh=False)
 async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
     name = fields.optional_text("variable")
     fields.end()
@@ -70,7 +70,7 @@ async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
     )
 
 
-@changes("SetWorkerVariable", "node", password=False, refresh=False)
+@untyped_changes("SetWorkerVariable", "node", password=False, refresh=False)
 async def set_variable(context: AdminContext, fields: AdminFields) -> Any:
     name, value = fields.text("variable"), fields.text("value")
     fields.end()

@@ -1,7 +1,7 @@
 """The declaration of an Admin API operation: `@reads(...)` or `@changes(...)` on its function.
 
-An operation receives the members of one JSON object and returns JSON. Names and shapes are those of
-Garage 2.5.
+The function receives the context and the validated request, and returns the response. api/ops.py
+has their types. A function that may do the work of another operation takes an `Authorize` as well.
 """
 
 from __future__ import annotations
@@ -11,11 +11,16 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, TypedDict, Unpack
 
+from garage_lite.web.admin.api import NodeOperation, Request, Response, Signature, ops
 from garage_lite.web.admin.protocol.auth import TokenCheck
-from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.members import MemberRule
 
-Run = Callable[[Any, AdminFields], Awaitable[Any]]
+Authorize = Callable[[str], Awaitable[object]]
+"""Raises AdminError unless the caller may call the operation with this name."""
+Run = (
+    Callable[[Any, Request], Awaitable[Response]]
+    | Callable[[Any, Request, Authorize], Awaitable[Response]]
+)
 """The function of an operation. Its first argument is the AdminContext."""
 Variant = Callable[[Mapping[str, Any]], str | None]
 
@@ -33,17 +38,14 @@ class Body(Enum):
     MEMBER = "member"
     """The body becomes the parameter `body`."""
     LIST = "list"
-    """The body is a list of nodes and becomes the parameter `nodes`."""
+    """The body is a list, and is the request."""
 
 
 @dataclass(frozen=True, slots=True)
 class AdminOperation:
-    name: str
-    """Also the path below /v2/, and the scope that a token needs."""
-    run: Run
+    signature: Signature[Any, Any]
+    run: Callable[..., Awaitable[Any]]
     method: str
-    query: tuple[str, ...]
-    """Parameters that an HTTP request passes in its query string."""
     body: Body
     password: bool
     """Whether the console asks for the password again, so that an unattended browser is not enough
@@ -67,14 +69,30 @@ class AdminOperation:
     """For a per-node operation whose body is a list, the parameter that receives the list."""
     bearer_member: str | None = None
     """The parameter that receives the HTTP request's own bearer token."""
+    untyped_query: tuple[str, ...] | None = None
     members: MemberRule | None = None
     """What a member may do with it in the console. If None, members are refused."""
+
+    @property
+    def name(self) -> str:
+        return self.signature.name
+
+    @property
+    def query(self) -> tuple[str, ...]:
+        """The parameters that an HTTP request passes in its query string."""
+        if self.untyped_query is not None:
+            return self.untyped_query
+        if self.per_node:
+            return ("node",)
+        kind = self.signature.request_type() if self.body in (Body.NONE, Body.MEMBER) else None
+        names = () if kind is None else kind.__annotations__
+        return tuple(name for name in names if name not in ("body", self.bearer_member))
 
     @property
     def per_node(self) -> bool:
         """Whether it runs on the nodes that `node` selects, with the parameters in `body`. See
         fan_out.py."""
-        return "node" in self.query
+        return isinstance(self.signature, NodeOperation)
 
     @property
     def has_parameters(self) -> bool:
@@ -96,20 +114,46 @@ class _Options(TypedDict, total=False):
 
 
 def reads(
-    name: str, *query: str, post: Body | None = None, **options: Unpack[_Options]
-) -> Callable[[Run], AdminOperation]:
+    signature: Signature[Request, Response],
+    *,
+    post: Body | None = None,
+    **options: Unpack[_Options],
+) -> Callable[[Run[Request, Response]], AdminOperation]:
     """Declare an operation that changes nothing. It is a GET, unless `post` gives its body."""
     method, body = ("GET", Body.NONE) if post is None else ("POST", post)
-    return lambda run: AdminOperation(name, run, method, query, body, False, None, **options)
+    return lambda run: AdminOperation(signature, run, method, body, False, None, **options)
 
 
 def changes(
-    name: str, *query: str, password: bool, body: Body | None = None, **options: Unpack[_Options]
-) -> Callable[[Run], AdminOperation]:
+    signature: Signature[Request, Response],
+    *,
+    password: bool,
+    body: Body | None = None,
+    **options: Unpack[_Options],
+) -> Callable[[Run[Request, Response]], AdminOperation]:
     """Declare a POST that the console audits with the text `logged.NAME`. By default, the body is
-    the parameter `body` if there is a query, and else holds all parameters."""
+    the whole request, or that of each node for a per-node operation."""
+    form = body or (Body.MEMBER if isinstance(signature, NodeOperation) else Body.WHOLE)
+    text = f"logged.{signature.name}"
+    return lambda run: AdminOperation(signature, run, "POST", form, password, text, **options)
+
+
+def untyped_reads(
+    name: str, *query: str, post: Body | None = None, **options: Unpack[_Options]
+) -> Callable[[Callable[..., Awaitable[Any]]], AdminOperation]:
+    method, body = ("GET", Body.NONE) if post is None else ("POST", post)
+    return lambda run: AdminOperation(
+        getattr(ops, name), run, method, body, False, None, untyped_query=query, **options
+    )
+
+
+def untyped_changes(
+    name: str, *query: str, password: bool, body: Body | None = None, **options: Unpack[_Options]
+) -> Callable[[Callable[..., Awaitable[Any]]], AdminOperation]:
     form, text = body or (Body.MEMBER if query else Body.WHOLE), f"logged.{name}"
-    return lambda run: AdminOperation(name, run, "POST", query, form, password, text, **options)
+    return lambda run: AdminOperation(
+        getattr(ops, name), run, "POST", form, password, text, untyped_query=query, **options
+    )
 
 
 def only_field(*names: str) -> Variant:

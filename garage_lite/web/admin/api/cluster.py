@@ -1,0 +1,285 @@
+"""The types of the Admin API operations on the cluster's members, addresses and statistics."""
+
+from typing import Literal, NotRequired, TypedDict
+
+from garage_lite.web.admin.api.common import Count, DateTime
+
+
+class PublicAddresses(TypedDict):
+    """The address that links and snippets use"""
+
+    s3Url: str | None
+    """The first of configuredUrl, proxyUrl and the address under the node's domain"""
+    configuredUrl: str | None
+    """`public_endpoint` in the node's configuration"""
+    proxyUrl: str | None
+    """The address from SetPublicEndpoint"""
+
+
+class SetPublicEndpointRequest(TypedDict):
+    """The S3 address of the owner's proxy or tunnel"""
+
+    url: str
+    """A URL without a path, or an empty string to remove the address"""
+
+
+class GetClusterStatusParameters(TypedDict, total=False):
+    """The query of GetClusterStatus."""
+
+    details: bool
+    """Garage Lite: include details that Garage does not report"""
+
+
+class NodeAssignedRole(TypedDict):
+    """The role of a node."""
+
+    zone: str
+    """Zone name"""
+    tags: list[str]
+    """Node tags"""
+    capacity: NotRequired[Count | None]
+    """Storage capacity in bytes; null for a gateway"""
+
+
+class FreeSpaceResp(TypedDict):
+    """Disk space."""
+
+    available: Count
+    """Free space in bytes"""
+    total: Count
+    """Total space in bytes"""
+
+
+class StorageLimit(TypedDict):
+    """A node's storage limit and what counts against it."""
+
+    limit: Count
+    """Storage limit in bytes"""
+    used: Count
+    """Bytes of blocks and metadata"""
+    counted: bool
+    """False while the node recounts its blocks; `used` may then be inexact"""
+
+
+class NodeResp(TypedDict):
+    """The status of a node."""
+
+    id: str
+    """Node ID"""
+    garageVersion: NotRequired[str | None]
+    """Software version"""
+    addr: NotRequired[str | None]
+    """RPC address"""
+    hostname: NotRequired[str | None]
+    """Host name"""
+    isUp: bool
+    """Whether the node is reachable"""
+    lastSeenSecsAgo: NotRequired[Count | None]
+    """Seconds since the node last responded, if it is down"""
+    role: NotRequired[NodeAssignedRole | None]
+    """The node's role in the layout"""
+    draining: bool
+    """Whether the node only holds data of older layout versions"""
+    dataPartition: NotRequired[FreeSpaceResp | None]
+    """Space on the data disks"""
+    metadataPartition: NotRequired[FreeSpaceResp | None]
+    """Space on the metadata disk"""
+    storageLimit: NotRequired[StorageLimit]
+    """Garage Lite: the node's storage limit, if it has one"""
+    resyncQueueLen: NotRequired[Count | None]
+    """Number of blocks waiting for resync"""
+    resyncSecsLeft: NotRequired[Count | None]
+    """Garage Lite: estimated seconds until resync finishes, if known"""
+    catchingUp: NotRequired[bool]
+    """Garage Lite: whether the node is still receiving its replicas"""
+    featureLevel: NotRequired[Count]
+    """Garage Lite: the node's last known feature level, or 0 if it has never reported one"""
+    layoutWaitsFor: NotRequired[Literal["ack", "data", "givingUp", "role"]]
+    """Garage Lite: present if the node is down and a layout change waits for it. `ack`: it can be
+    skipped. `data`: it can be skipped only with `allowMissingData`. `givingUp`: that was requested,
+    and waits for the running nodes. `role`: it must come back or be removed from the layout."""
+    formerTags: NotRequired[list[str]]
+    """With `details`: the tags of the last role of a node that no longer has one."""
+    drained: NotRequired[bool | None]
+    """Garage Lite: whether a node without a role holds no more data"""
+    alarms: NotRequired[list[str]]
+    """Garage Lite: problems with peers"""
+    relayed: NotRequired[bool]
+    """Garage Lite: whether the connection is relayed by a third node"""
+    roundTripMsec: NotRequired[float]
+    """Garage Lite: round-trip time to the node in milliseconds"""
+    clockSkewMsec: NotRequired[int]
+    """Garage Lite: how far the node's clock is ahead, in milliseconds"""
+
+
+class GetClusterStatusResponse(TypedDict):
+    """The nodes of the cluster."""
+
+    layoutVersion: Count
+    """Current layout version"""
+    featureLevel: NotRequired[Count]
+    """Garage Lite: the lowest feature level among the nodes of the layout"""
+    nodes: list[NodeResp]
+    """All known nodes"""
+
+
+class SetRouterPortRequest(TypedDict, total=False):
+    """Garage Lite: whether the router should forward a port to this node."""
+
+    open: bool | None
+    """Enable the port mapping"""
+
+
+class RouterPortIpv4Error(TypedDict, total=False):
+    """Why there is no IPv4 mapping. The other fields then describe the pinhole."""
+
+    code: str
+    """Error code, such as InvalidRequest or NoSuchBucket"""
+    message: str
+    """Human-readable error message"""
+    messageCode: str
+    """Identifies the message for translation, whatever its wording"""
+    values: dict[str, object]
+    """The values in the message, by name"""
+
+
+class RouterPort(TypedDict):
+    """Garage Lite: a port mapping on the router."""
+
+    host: str | None
+    """External address of the router"""
+    port: Count
+    """External port"""
+    seconds: Count
+    """Lifetime of the mapping in seconds; it is renewed automatically"""
+    protocol: NotRequired[str]
+    """`PCP`, `NAT-PMP` or `UPnP`"""
+    isPublic: NotRequired[bool]
+    """Whether `host` is a public address. If not, another router or carrier-grade NAT is in front
+    of this one"""
+    pinhole: NotRequired[str | None]
+    """The IPv6 address and port that the router's firewall lets through"""
+    ipv4Error: NotRequired[RouterPortIpv4Error | None]
+    """Why there is no IPv4 mapping. The other fields then describe the pinhole"""
+
+
+SetRouterPortResponse = RouterPort | None
+"""Garage Lite: the response of SetRouterPort."""
+
+
+class TriedAddress(TypedDict):
+    """Garage Lite: another node's attempt to connect to this node."""
+
+    by: str
+    """ID of the other node"""
+    address: str
+    """Address that was tried"""
+    reached: bool
+    """Whether this node responded at that address"""
+    error: str | None
+    """Error message, if the attempt failed"""
+
+
+class CheckReachabilityResponse(TypedDict):
+    """Garage Lite: whether other nodes can connect to this node."""
+
+    verdict: str
+    """`reachable`, `reachable_at_home`, `not_reachable` or `alone`"""
+    advice: list[str]
+    """Suggested remedies, in order"""
+    publicHost: str | None
+    """Public address from which this network's connections originate"""
+    port: Count | None
+    """Port to which other nodes connect"""
+    routerPort: RouterPort | None
+    """Port mapping on the router for this node"""
+    tried: list[TriedAddress]
+    """Connection attempts by other nodes"""
+
+
+class ConnectNodeResponse(TypedDict):
+    """The result of connecting to one node."""
+
+    success: bool
+    """Whether the connection succeeded"""
+    error: NotRequired[str | None]
+    """Error message, if it failed"""
+
+
+ConnectClusterNodesResponse = list[ConnectNodeResponse]
+"""The response of ConnectClusterNodes."""
+
+
+class InviteClusterNodeRequest(TypedDict, total=False):
+    """Garage Lite: options of an invitation for one new node."""
+
+    expiresInSecs: Count | None
+    """Lifetime in seconds; one day by default"""
+
+
+class InviteClusterNodeResponse(TypedDict):
+    """Garage Lite: a new invitation."""
+
+    id: str
+    """Invitation ID"""
+    joinString: str
+    """Secret string with which the new node joins"""
+    addresses: list[str]
+    """Addresses contained in the join string"""
+    addressScope: NotRequired[str]
+    """`local` if all addresses are local, `ipv6` if the only public ones are IPv6, or else
+    `public`"""
+    expiration: Count
+    """Expiration time in seconds since the Unix epoch"""
+
+
+class ClusterInvitation(TypedDict):
+    """Garage Lite: an open invitation."""
+
+    id: str
+    """Invitation ID"""
+    expiration: DateTime
+    """Expiration time"""
+    joinedBy: str | None
+    """The node that used the invitation"""
+
+
+ListClusterInvitationsResponse = list[ClusterInvitation]
+"""Garage Lite: the response of ListClusterInvitations."""
+
+
+class ClusterInvitationId(TypedDict):
+    """Garage Lite: identifies an invitation."""
+
+    id: str
+    """Invitation ID, or a unique prefix of it"""
+
+
+RevokeClusterInvitationResponse = ClusterInvitation
+"""Garage Lite: the response of RevokeClusterInvitation."""
+
+
+class ClusterNodeId(TypedDict):
+    """Garage Lite: identifies a node."""
+
+    id: str
+    """Node ID"""
+
+
+class GetClusterStatisticsResponse(TypedDict):
+    """Storage usage and free space of the cluster."""
+
+    freeform: str
+    """The statistics as human-readable text"""
+    dataAvail: NotRequired[Count | None]
+    """Bytes of data that can still be stored"""
+    metadataAvail: NotRequired[Count | None]
+    """Bytes of metadata that can still be stored"""
+    incompleteAvailInfo: NotRequired[bool]
+    """Whether the free space of some node is unknown"""
+    bucketCount: NotRequired[Count | None]
+    """Number of buckets"""
+    totalObjectCount: NotRequired[Count | None]
+    """Number of objects"""
+    totalObjectBytes: NotRequired[Count | None]
+    """Total size of the objects in bytes"""

@@ -1,0 +1,322 @@
+"""The types of the Admin API operations on health, events and losses."""
+
+from typing import Literal, NotRequired, TypedDict
+
+from garage_lite.web.admin.api.common import Count, DateTime
+from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
+
+
+class ConditionDetail(TypedDict, total=False):
+    """Garage Lite: the details of a problem."""
+
+    name: str
+    """Host name of the node"""
+    path: str
+    """Path of the disk"""
+    reason: str
+    """Error reported by the system"""
+    percent: Count
+    """Free disk space in percent"""
+    seconds: int
+    """How far the clock is ahead, in seconds"""
+    count: Count
+    """Number of affected items"""
+    version: Count
+    """Layout version"""
+    loss: str
+    """Kind of the unaccepted loss that the problem reports"""
+    objects: list[str]
+    """Some affected objects, as `bucket/key`"""
+    objectCount: Count
+    """Number of objects that are known to be affected"""
+    since: Count
+    """Time at which the loss was noticed, in Unix milliseconds"""
+    at: Count
+    """Time of the recovery, in Unix milliseconds"""
+    keptBytes: Count
+    """Size of the blocks that accepting the loss releases"""
+    keepsBlocks: bool
+    """Whether blocks are kept for an unaccepted loss"""
+    refusesWrites: bool
+    """Whether the node refuses writes because of the problem"""
+
+
+class ClusterEvent(TypedDict):
+    """Garage Lite: the start or end of a problem."""
+
+    at: DateTime
+    """Time at which the event was recorded"""
+    turn: str
+    """`begun` or `ended`, or `noticed` for a one-time event"""
+    kind: str
+    """Type of problem"""
+    node: str
+    """ID of the affected node"""
+    detail: ConditionDetail
+    """Values for the problem's message"""
+
+
+ListClusterEventsResponse = list[ClusterEvent]
+"""Garage Lite: the response of ListClusterEvents."""
+
+
+class GetClusterHealthResponse(TypedDict):
+    """The health of the cluster."""
+
+    status: str
+    """`healthy`, `degraded` or `unavailable`. Garage Lite: also `degraded` if a node has a storage
+    fault, or if this node lacks blocks or is still looking for them"""
+    knownNodes: Count
+    """Number of nodes known to this node"""
+    connectedNodes: Count
+    """Number of nodes that are currently connected"""
+    storageNodes: Count
+    """Number of storage nodes in the layout"""
+    storageNodesUp: Count
+    """Number of storage nodes that are connected"""
+    partitions: Count
+    """Number of partitions"""
+    partitionsQuorum: Count
+    """Number of partitions with a quorum for reads and writes"""
+    partitionsAllOk: Count
+    """Number of partitions whose nodes are all connected"""
+
+
+class ClusterSafety(TypedDict):
+    """Garage Lite: the state of the data that has the fewest live replicas."""
+
+    copies: Count
+    """Intended number of replicas"""
+    leastCopies: Count
+    """Lowest number of live replicas"""
+    writable: bool
+    """Whether all data can be written"""
+    readable: bool
+    """Whether all data can be read"""
+
+
+class TroubleCall(TypedDict):
+    """Garage Lite: a request to this API."""
+
+    operation: str
+    """Operation name"""
+    query: dict[str, str]
+    """Query parameters"""
+    body: str
+    """Request body, as JSON text"""
+
+
+class TroubleAction(TypedDict):
+    """Garage Lite: an action that addresses a problem."""
+
+    name: str
+    """Action name"""
+    by: str | None
+    """The node that takes over"""
+    refusal: str | None
+    """Why the action is currently not possible"""
+    isFinal: bool
+    """Whether the action is irreversible"""
+    asksFor: list[str]
+    """Values that the user must supply for the `$name` placeholders in `calls`"""
+    calls: list[TroubleCall]
+    """Requests that perform the action, in order; empty for a manual action"""
+
+
+class ClusterTrouble(TypedDict):
+    """Garage Lite: an ongoing problem."""
+
+    kind: str
+    """Type of problem"""
+    node: str
+    """ID of the affected node"""
+    detail: ConditionDetail
+    """Values for the problem's message"""
+    since: DateTime
+    """Time at which the problem was detected"""
+    actions: list[TroubleAction]
+    """Suggested actions"""
+
+
+class ClusterNotice(TypedDict):
+    """Garage Lite: a state that is not fully healthy, but raises no alert."""
+
+    kind: str
+    """`no_layout`, `offline`, `no_report`, `alarm`, `recovering`, `joining`, `retiring`,
+    `rebalancing`, `copying_paused`, `copying`, `forwarding`, `checking` or `compaction_stopped`"""
+    names: list[str]
+    """Names of the nodes concerned"""
+    megabytes: NotRequired[int]
+    """For `forwarding`, what these nodes have yet to receive, rounded up"""
+
+
+class FileSystemWarning(TypedDict):
+    """Garage Lite: directories on a file system that may lose acknowledged writes."""
+
+    node: NotRequired[str]
+    """ID of the node, in ListClusterTroubles"""
+    name: NotRequired[str]
+    """Its tag or host name, in ListClusterTroubles"""
+    paths: list[str]
+    """The directories"""
+    fileSystem: str
+    """Name of the file system"""
+    risk: str
+    """`no_journal`, `journal_off`, `memory`, `overlay`, `no_flush` or `unverified`"""
+
+
+class ListClusterTroublesResponse(TypedDict):
+    """Garage Lite: the current problems of the cluster."""
+
+    safety: ClusterSafety
+    """Redundancy of the stored data"""
+    troubles: list[ClusterTrouble]
+    """Ongoing problems, with suggested actions"""
+    notices: list[ClusterNotice]
+    """States that raise no alert"""
+    durability: LayoutDurability
+    """Fault tolerance of the layout"""
+    zoneWarnings: list[ZoneWarning]
+    """Zones with several spellings"""
+    resyncQueueLens: dict[str, int]
+    """Current length of the resync queue of each node that reported, by ID"""
+    fileSystemWarnings: list[FileSystemWarning]
+    """File systems that may lose acknowledged writes. They raise no alert"""
+
+
+class NamedNode(TypedDict):
+    """A node with its display name."""
+
+    id: str
+    """The id of the node."""
+    name: str
+    """Its tag or host name."""
+
+
+class PreviewLostNodeRemovalResponse(TypedDict):
+    """What remains without the offline nodes."""
+
+    verdict: Literal["safe", "recent_writes", "unsure", "no_copy"]
+    """Whether the running nodes have every acknowledged write."""
+    nodes: list[NamedNode]
+    """The nodes of the layout that are offline."""
+    incomplete: list[NamedNode]
+    """The running nodes that may lack data."""
+    replacements: list[NamedNode]
+    """The connected nodes without a role."""
+    copies: int
+    """The number of copies in the current layout."""
+    copiesAfter: int
+    """The number of copies without a replacement, or 0 if one is required."""
+
+
+class RemoveLostNodesRequest(TypedDict):
+    """The nodes to remove, and the accepted risk."""
+
+    nodes: list[str]
+    """The ids of all offline nodes."""
+    verdict: str
+    """The verdict of the preview. The request is refused if it is worse now."""
+    replacement: NotRequired[str]
+    """The id of the node that takes the largest of the lost roles."""
+
+
+class NodeTrouble(TypedDict):
+    """Garage Lite: an ongoing problem of one node."""
+
+    kind: str
+    """Type of problem"""
+    detail: ConditionDetail
+    """Values for the problem's message"""
+
+
+class LocalGetNodeHealthResponse(TypedDict):
+    """Garage Lite: what a node knows about its own health."""
+
+    troubles: list[NodeTrouble]
+    """Ongoing problems"""
+    checking: bool
+    """Whether it is still looking for missing blocks"""
+    fetching: bool
+    """Whether it lacks blocks that it should store"""
+    compactionError: str | None
+    """Why metadata compaction has stopped"""
+    resyncQueueLen: Count
+    """Length of the resync queue"""
+    comparing: bool
+    """Whether it has yet to compare some of its metadata with another node"""
+    alarms: list[str]
+    """Problems with its clock, identity or layout"""
+    forwardBacklogBytes: NotRequired[int]
+    """Bytes of recent uploads that the node has yet to fetch from another replica"""
+    gaining: NotRequired[bool]
+    """Whether the node has yet to look for the blocks of partitions that it gained."""
+    emptying: NotRequired[bool]
+    """Whether one of the node's data disks is being emptied"""
+    fileSystemWarnings: NotRequired[list[FileSystemWarning]]
+    """File systems that may lose acknowledged writes. They raise no alert"""
+
+
+class NodeLoss(TypedDict):
+    """Garage Lite: a loss that the owner has to accept."""
+
+    kind: str
+    """`damaged_wal`, `damaged_metadata`, `rows_lost`, `older_metadata`, `writes_discarded`,
+    `missing_blocks`, `unreadable_record` or `repaired`"""
+    trouble: str
+    """Type of the problem that reports it"""
+    since: DateTime
+    """Time at which it was noticed"""
+    details: list[str]
+    """What was found"""
+    objects: list[str]
+    """Up to 1,000 affected objects, as `bucket/key`"""
+    objectCount: Count
+    """Number of objects that are known to be affected"""
+    blockCount: Count
+    """Number of missing blocks"""
+
+
+class LocalListLossesResponse(TypedDict):
+    """The response of one node to ListLosses."""
+
+    name: str
+    """Display name of the node"""
+    losses: list[NodeLoss]
+    """Unaccepted losses"""
+    keptBlocks: Count | None
+    """Number of blocks without a reference, once counted"""
+    keptBytes: Count | None
+    """Size of those blocks"""
+    recovering: bool
+    """Whether other nodes may still restore lost metadata"""
+    metadataDamaged: bool
+    """Whether metadata is unreadable until it is repaired"""
+    saved: bool
+    """Whether the record of losses is up to date on disk"""
+
+
+class LocalAcceptLossesRequest(TypedDict, total=False):
+    """The losses to accept."""
+
+    kinds: list[str]
+    """Kinds of losses; all if empty or absent"""
+
+
+class LocalAcceptLossesResponse(TypedDict):
+    """The response of one node to AcceptLosses."""
+
+    name: str
+    """Display name of the node"""
+    losses: list[NodeLoss]
+    """The losses that were accepted"""
+    keptBlocks: Count | None
+    """Number of blocks without a reference, once counted"""
+    keptBytes: Count | None
+    """Size of those blocks"""
+    recovering: bool
+    """Whether other nodes may still restore lost metadata"""
+    metadataDamaged: bool
+    """Whether metadata is unreadable until it is repaired"""
+    saved: bool
+    """Whether the record of losses is up to date on disk"""

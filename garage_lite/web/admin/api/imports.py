@@ -1,0 +1,246 @@
+"""The types of the Admin API operations on imports."""
+
+from typing import Literal, NotRequired, TypedDict
+
+from garage_lite.web.admin.api.common import Count, DateTime
+
+
+class ListImportSourceBucketsRequest(TypedDict):
+    """Garage Lite: the source to check"""
+
+    url: str
+    """Address of the source's S3 API. It may end with a bucket's name"""
+    accessKeyId: str
+    """Access key ID at the source"""
+    secretAccessKey: str
+    """Secret access key at the source"""
+    sessionToken: NotRequired[str | None]
+    """The session token, if the access key is temporary"""
+    region: NotRequired[str | None]
+    """The source's region, if it is not detected"""
+    caCertificate: NotRequired[str | None]
+    """A certificate to trust, in PEM format"""
+    garageAdminUrl: NotRequired[str | None]
+    """Address of Garage's Admin API, to take over keys, aliases, permissions and quotas"""
+    garageAdminToken: NotRequired[str | None]
+    """Token for Garage's Admin API"""
+
+
+class ListImportSourceBucketsResponse(TypedDict):
+    """Garage Lite: the buckets of a source"""
+
+    url: str
+    """The address at which the source responded"""
+    buckets: list[str]
+    """Bucket names"""
+
+
+class StartImportRequest(TypedDict):
+    """Garage Lite: what to import"""
+
+    url: str
+    """Address of the source's S3 API. It may end with a bucket's name"""
+    accessKeyId: str
+    """Access key ID at the source"""
+    secretAccessKey: str
+    """Secret access key at the source"""
+    sessionToken: NotRequired[str | None]
+    """The session token, if the access key is temporary"""
+    region: NotRequired[str | None]
+    """The source's region, if it is not detected"""
+    caCertificate: NotRequired[str | None]
+    """A certificate to trust, in PEM format"""
+    garageAdminUrl: NotRequired[str | None]
+    """Address of Garage's Admin API, to take over keys, aliases, permissions and quotas"""
+    garageAdminToken: NotRequired[str | None]
+    """Token for Garage's Admin API"""
+    buckets: NotRequired[list[str] | None]
+    """The buckets to copy; all if empty"""
+    versions: NotRequired[bool | None]
+    """Copy older versions and delete markers too"""
+    overwrite: NotRequired[bool | None]
+    """Replace objects that were not imported from this source"""
+    ignoreEtags: NotRequired[bool | None]
+    """Copy objects whose content does not match their ETag"""
+    recheck: NotRequired[bool | None]
+    """Compare the tags and locks of unchanged objects"""
+
+
+class TransferCounts(TypedDict):
+    """Garage Lite: keys by outcome; a key counts once, however many versions it has"""
+
+    copied: Count
+    """Keys copied"""
+    copiedBytes: Count
+    """Size of what was copied"""
+    unchanged: Count
+    """Keys that needed no copy"""
+    conflicts: Count
+    """Keys not copied because the destination's object must not be replaced"""
+    failed: Count
+    """Keys that could not be copied"""
+    gone: Count
+    """Keys that the source deleted after listing them"""
+    deleted: Count
+    """Keys deleted at the destination; always 0 for an import"""
+    done: Count
+    """Keys of the source examined so far"""
+    doneBytes: Count
+    """Their size, plus what has arrived of the keys in progress"""
+    total: Count | None
+    """Keys in the source, once they have been counted"""
+    totalBytes: Count | None
+    """Their size"""
+
+
+class ImportSettingNote(TypedDict):
+    """Garage Lite: what happened to a setting or an access key"""
+
+    kind: Literal["public", "skipped", "conflict", "warning", "taken"]
+    """Kind of note"""
+    message: str
+    """The note, in English"""
+
+
+class ImportBucket(TypedDict):
+    """Garage Lite: one bucket of an import"""
+
+    name: str
+    """Bucket name"""
+    state: Literal["waiting", "running", "finished", "failed", "canceled"]
+    """`waiting` if the import has not reached it"""
+    error: str | None
+    """Why the bucket failed"""
+    counts: TransferCounts
+    """The bucket's keys"""
+    settings: list[ImportSettingNote]
+    """Notes about the bucket's settings"""
+
+
+class ImportFailure(TypedDict):
+    """Garage Lite: a key that was not copied"""
+
+    bucket: str
+    """Bucket name"""
+    key: str
+    """Object key"""
+    message: str
+    """The cause or the note, in English"""
+
+
+class ImportNote(TypedDict):
+    """Garage Lite: something that was not kept or not verified, with the first key that it applies
+    to"""
+
+    bucket: str
+    """Bucket name"""
+    key: str
+    """Object key"""
+    message: str
+    """The cause or the note, in English"""
+    count: Count
+    """How often it applied"""
+
+
+class ImportReport(TypedDict):
+    """Garage Lite: an import and its report"""
+
+    id: str
+    """Import ID"""
+    url: str
+    """Address of the source's S3 API"""
+    garageAdminUrl: str | None
+    """Address of Garage's Admin API"""
+    allBuckets: bool
+    """Whether the request named no buckets"""
+    versions: bool
+    """Copy older versions and delete markers too"""
+    overwrite: bool
+    """Replace objects that were not imported from this source"""
+    ignoreEtags: bool
+    """Copy objects whose content does not match their ETag"""
+    recheck: bool
+    """Compare the tags and locks of unchanged objects"""
+    state: Literal["running", "finished", "failed", "canceled"]
+    """`finished` means that every key was examined; see also `complete`"""
+    complete: bool
+    """Whether the import has finished with every object here"""
+    error: str | None
+    """Why the import failed"""
+    retryable: NotRequired[bool]
+    """Whether the import was canceled or had a failure that may be temporary."""
+    retrying: str | None
+    """The temporary error that the import is waiting out"""
+    startedAt: DateTime
+    """When the import started"""
+    endedAt: DateTime | None
+    """When it ended"""
+    bytesPerSecond: Count | None
+    """Speed over the last minute, while it runs"""
+    secondsLeft: Count | None
+    """Estimate, once the source has been counted"""
+    counts: TransferCounts
+    """Sum over all buckets"""
+    buckets: list[ImportBucket]
+    """The buckets, in the order of the import"""
+    keys: list[ImportSettingNote]
+    """Notes about Garage's access keys"""
+    failures: list[ImportFailure]
+    """Up to 100 failures and conflicts"""
+    notes: list[ImportNote]
+    """Up to 100 notes about objects"""
+
+
+class ImportSummary(TypedDict):
+    """Garage Lite: an import and its progress"""
+
+    id: str
+    """Import ID"""
+    url: str
+    """Address of the source's S3 API"""
+    garageAdminUrl: str | None
+    """Address of Garage's Admin API"""
+    allBuckets: bool
+    """Whether the request named no buckets"""
+    versions: bool
+    """Copy older versions and delete markers too"""
+    overwrite: bool
+    """Replace objects that were not imported from this source"""
+    ignoreEtags: bool
+    """Copy objects whose content does not match their ETag"""
+    recheck: bool
+    """Compare the tags and locks of unchanged objects"""
+    state: Literal["running", "finished", "failed", "canceled"]
+    """`finished` means that every key was examined; see also `complete`"""
+    complete: bool
+    """Whether the import has finished with every object here"""
+    error: str | None
+    """Why the import failed"""
+    retryable: NotRequired[bool]
+    """Whether the import was canceled or had a failure that may be temporary."""
+    retrying: str | None
+    """The temporary error that the import is waiting out"""
+    startedAt: DateTime
+    """When the import started"""
+    endedAt: DateTime | None
+    """When it ended"""
+    bytesPerSecond: Count | None
+    """Speed over the last minute, while it runs"""
+    secondsLeft: Count | None
+    """Estimate, once the source has been counted"""
+    counts: TransferCounts
+    """Sum over all buckets"""
+
+
+class GetImportParameters(TypedDict):
+    """The query of GetImport."""
+
+    id: str
+    """Import ID"""
+
+
+class CancelImportRequest(TypedDict):
+    """Garage Lite: the import to stop"""
+
+    id: str
+    """Import ID"""

@@ -1,0 +1,233 @@
+"""The types of the Admin API operations on objects, and on restoring or purging them."""
+
+from typing import Literal, NotRequired, TypedDict
+
+from garage_lite.web.admin.api.common import Count, DateTime
+
+
+class RestoreBucketRequest(TypedDict):
+    """Garage Lite: the keys to restore and the time to restore them to"""
+
+    bucketId: str
+    """Bucket ID"""
+    to: DateTime
+    """The time to restore to"""
+    prefix: NotRequired[str | None]
+    """Only keys that start with this"""
+    confirm: NotRequired[bool | None]
+    """True to restore; otherwise the job is a preview"""
+
+
+class BucketRestoreWarning(TypedDict):
+    """Garage Lite: a reason why versions from that time may be gone"""
+
+    code: str
+    """`lifecycle`, `versioning`, `clock` or `rename`"""
+    message: str
+    """The reason in English"""
+
+
+class BucketRestoreTally(TypedDict):
+    """Garage Lite: the objects that receive one action"""
+
+    objects: Count
+    """Number of objects"""
+    bytes: Count
+    """Their total size"""
+    examples: list[str]
+    """Up to 10 of their keys"""
+
+
+class BucketRestoreFailure(TypedDict):
+    """Garage Lite: a key that cannot be restored or purged"""
+
+    key: str
+    """Object key"""
+    reason: str
+    """The reason in English"""
+
+
+class BucketRestore(TypedDict):
+    """Garage Lite: a restore or a preview, and its progress"""
+
+    id: str
+    """Job ID"""
+    bucketId: str
+    """Bucket ID"""
+    prefix: str
+    """The prefix of the keys"""
+    to: DateTime
+    """The time to restore to"""
+    preview: bool
+    """Whether the job only counts what a restore would change"""
+    startedAt: DateTime
+    """When the job started"""
+    state: Literal["running", "finished", "canceled", "failed"]
+    """`finished` means that every key was examined; see also `failed`"""
+    error: str | None
+    """Why the job failed"""
+    warnings: list[BucketRestoreWarning]
+    """Reasons why versions may be gone"""
+    examined: Count
+    """Keys examined so far"""
+    unchanged: Count
+    """Objects that need no change"""
+    restored: BucketRestoreTally
+    """Objects that get a copy of their earlier version"""
+    deleted: BucketRestoreTally
+    """Objects that get a delete marker"""
+    failed: Count
+    """Keys that could not be restored"""
+    failures: list[BucketRestoreFailure]
+    """Up to 100 of the failed keys"""
+
+
+class ListBucketRestoresParameters(TypedDict):
+    """The query of ListBucketRestores."""
+
+    bucketId: str
+    """Bucket ID"""
+
+
+class CancelBucketRestoreRequest(TypedDict):
+    """Garage Lite: the job to stop"""
+
+    bucketId: str
+    """Bucket ID"""
+    id: str
+    """Job ID"""
+
+
+class PurgeBucketWritesRequest(TypedDict):
+    """Garage Lite: the writes to remove. A purge needs either `accessKeyId` or `allKeys`; a preview
+    needs neither"""
+
+    bucketId: str
+    """Bucket ID"""
+    after: DateTime
+    """Writes after this time are removed"""
+    before: NotRequired[DateTime | None]
+    """Writes after this time are kept"""
+    accessKeyId: NotRequired[str | None]
+    """Only the writes of this key, which may be deleted"""
+    allKeys: NotRequired[bool | None]
+    """True for all writes, including those with no recorded key"""
+
+
+class BucketPurgeWriter(TypedDict):
+    """Garage Lite: what one access key wrote in the period"""
+
+    accessKeyId: str | None
+    """Null for the writes with no recorded key"""
+    name: str | None
+    """The key's name, or null if it is deleted"""
+    writes: Count
+    """Versions, delete markers and unfinished uploads"""
+    bytes: Count
+    """Their total size"""
+
+
+class BucketPurge(TypedDict):
+    """Garage Lite: a purge or its preview, and its progress"""
+
+    id: str
+    """Job ID"""
+    bucketId: str
+    """Bucket ID"""
+    after: DateTime
+    """Writes after this time are removed"""
+    before: DateTime | None
+    """Writes after this time are kept"""
+    accessKeyId: str | None
+    """The key whose writes are removed, or null for all writes"""
+    preview: bool
+    """Whether the job only counts what a purge would remove"""
+    startedAt: DateTime
+    """When the job started"""
+    state: Literal["running", "finished", "canceled", "failed"]
+    """`finished` means that every key was examined; see also `failed`"""
+    error: str | None
+    """Why the job failed"""
+    warnings: list[BucketRestoreWarning]
+    """Reasons why versions may be gone"""
+    examined: Count
+    """Versions and delete markers examined so far"""
+    versions: BucketRestoreTally
+    """Versions that are removed"""
+    deleteMarkers: BucketRestoreTally
+    """Delete markers that are removed"""
+    uploads: BucketRestoreTally
+    """Unfinished uploads that are aborted"""
+    failed: Count
+    """Versions that stay because they are locked or dated in the future"""
+    failures: list[BucketRestoreFailure]
+    """Up to 100 of those versions"""
+    writers: list[BucketPurgeWriter]
+    """Up to 50 keys that wrote in the period, whether or not their writes are removed"""
+
+
+class ListBucketPurgesParameters(TypedDict):
+    """The query of ListBucketPurges."""
+
+    bucketId: str
+    """Bucket ID"""
+
+
+class InspectObjectParameters(TypedDict):
+    """The query of InspectObject."""
+
+    bucketId: str
+    """Bucket ID"""
+    key: str
+    """Object key"""
+
+
+class InspectObjectBlock(TypedDict):
+    """A data block of an object."""
+
+    partNumber: Count
+    """Part number; 1 if the object is not multipart"""
+    offset: Count
+    """Offset of the block in bytes"""
+    hash: str
+    """Block hash"""
+    size: Count
+    """Size in bytes"""
+
+
+class InspectObjectVersion(TypedDict):
+    """An object version or an unfinished upload."""
+
+    uuid: str
+    """Version ID"""
+    timestamp: DateTime
+    """Time of the write"""
+    encrypted: bool
+    """Whether it is encrypted, with SSE-S3 or SSE-C"""
+    uploading: bool
+    """Whether the upload is in progress"""
+    aborted: bool
+    """Whether the upload was aborted"""
+    deleteMarker: bool
+    """Whether it is a delete marker"""
+    inline: bool
+    """Whether the data is stored in the metadata, without blocks"""
+    size: NotRequired[Count | None]
+    """Size in bytes"""
+    etag: NotRequired[str | None]
+    """ETag"""
+    headers: NotRequired[list[list[str]]]
+    """Stored headers, as pairs of name and value"""
+    blocks: NotRequired[list[InspectObjectBlock]]
+    """Data blocks"""
+
+
+class InspectObjectResponse(TypedDict):
+    """How an object is stored."""
+
+    bucketId: str
+    """Bucket ID"""
+    key: str
+    """Object key"""
+    versions: list[InspectObjectVersion]
+    """The object's versions and unfinished uploads"""
