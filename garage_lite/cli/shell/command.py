@@ -18,9 +18,13 @@ class Option(NamedTuple):
     required: bool = False
     kind: str | None = None
     """See `Positional.kind`."""
+    stored_as: str | None = None
+    """Its `field`, if an argument has the same name."""
 
     @property
     def field(self) -> str:
+        if self.stored_as:
+            return self.stored_as
         long = [name for name in self.names if name.startswith("--")]
         return (long or list(self.names))[0].lstrip("-").replace("-", "_")
 
@@ -54,7 +58,7 @@ class Command(NamedTuple):
 
 Commands = Mapping[tuple[str, ...], Command]
 
-JSON: Final = Option(("--json",), "Print the result as JSON")
+JSON: Final = Option(("--json",), "Print the result as JSON", stored_as="prints_json")
 
 
 def value_option(

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from garage_lite.cli.shell.command import JSON
 from garage_lite.cli.shell.json_output import JsonOutput
 from garage_lite.cli.shell.parse import Values
 from garage_lite.config import Config, embedded, find_config_file, load
@@ -190,7 +191,7 @@ class Context:
             allow_world_readable_secrets=values["allow_world_readable_secrets"] or None,
         ).with_environment(environ)
         self._config: Config | None = None
-        self.json = JsonOutput(sys.stdout if values.get("json") else None)
+        self.json = JsonOutput(sys.stdout if values.get(JSON.field) else None)
         """A command that is declared with `shows=True` passes its result to this."""
 
     @property
