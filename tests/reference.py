@@ -19,7 +19,7 @@ from pathlib import Path
 from unittest import mock
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-from garage_lite.cli.shell.usage import usage_line
+from garage_lite.cli.shell.command import PROGRAM
 from garage_lite.config import Config
 from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.core.limits import MIB
@@ -70,13 +70,15 @@ def commands():
             if len(command.path) > 1:
                 yield f"### `{' '.join(command.path)}`"
             yield f"{command.about}. {command.exit_note}".strip()
-            yield f"`{usage_line(command).split(maxsplit=1)[1]}`"
+            yield f"`{command.usage_line.split(maxsplit=1)[1]}`"
             rows = []
             for argument in command.positionals:
                 rows.append((f"`<{argument.name}>`", argument.about))
                 rows += [(f"`{name}`", about) for name, about in argument.choices.items()]
             if rows := [*rows, *option_rows(command.options)]:
                 yield table(("Argument", "Meaning"), rows)
+            if lines := [" ".join((PROGRAM, *command.path, each)) for each in command.examples]:
+                yield "\n".join(["```", *(line.rstrip() for line in lines), "```"])
 
 
 def as_toml(value):

@@ -135,7 +135,7 @@ def _split(text: str) -> list[str]:
 
 def _options(path: tuple[str, ...]) -> dict[str, Option]:
     command = COMMANDS.get(path)
-    known = {n: o for o in GLOBAL_OPTIONS for n in o.names if command is None or n[:2] == "--"}
+    known = {n: o for o in GLOBAL_OPTIONS for n in o.names if not path or n != "-h"}
     return known | {n: o for o in (command.options if command else ()) for n in o.names}
 
 

@@ -1,8 +1,8 @@
 """The table of commands, with their names, arguments, options and implementing functions.
 
 It includes every command of Garage 2.5. The help text, shell completion and the manual all use
-this table. `arguments` has the shared arguments. Each other module has one group of commands and is
-named after their first word, except for these:
+this table. `arguments` has the shared arguments, and `contents` the sections of the top-level help.
+Each other module has one group of commands and is named after their first word, except for these:
 
     service   `server`, `appliance`, `setup-code`, `reset-admin` and `update`
     node      also `status`, `health`, `events` and `troubles`
@@ -66,6 +66,5 @@ _GROUPS: Final = (
     *(tools, layout, bucket, key, account, admin_token, notification, imports, mirror, domain),
     *(dynamic_dns, auto_update, repair),
 )
-"""In the order of the help text."""
 
 COMMANDS: Final[Commands] = {each.path: each for group in _GROUPS for each in group.COMMANDS}

@@ -55,6 +55,14 @@ class Command(NamedTuple):
     exit_note: str = ""
     examples: tuple[str, ...] = ()
 
+    @property
+    def usage_line(self) -> str:
+        words = ["Usage:", PROGRAM, *self.path, *(["[OPTIONS]"] if self.options else [])]
+        for each in self.positionals:
+            name = f"<{each.name}>" if each.required else f"[{each.name}]"
+            words.append(name + "..." * each.many)
+        return " ".join(words)
+
 
 Commands = Mapping[tuple[str, ...], Command]
 

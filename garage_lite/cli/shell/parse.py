@@ -1,9 +1,9 @@
 """Parses a command line against a table of commands, the way clap parses Garage's.
 
 Options may follow positional arguments, short flags may be combined (`-be`), values may be attached
-(`--zone=dc1`, `-zdc1`), and `--` ends the options. Global options come before the command. Their
-long forms are also accepted after it, unless the command has an option of the same name. As in
-Garage, `-h` means the host before the command, and help after the command's first word.
+(`--zone=dc1`, `-zdc1`), and `--` ends the options. Global options may come before or after the
+command, unless it has an option of the same name. As in Garage, `-h` means the host before the
+command, and help after the command's first word. There it means the host too if `ID@HOST` follows.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option, Positional
-from garage_lite.cli.shell.usage import overview, usage, usage_line
+from garage_lite.cli.shell.command import JSON, PROGRAM, Command, Commands, Option, Positional
 from garage_lite.core.text.normalize import DASHES, SPACES, plain
 
 Values = dict[str, Any]
@@ -46,10 +45,10 @@ def parse(
     Flags are booleans, and options are strings, lists or None. Raises UsageError, HelpRequested or
     VersionRequested.
     """
-    reader = _Reader(arguments, global_options)
+    reader = _Reader(arguments, commands, global_options)
     path: tuple[str, ...] = ()
     while path not in commands:
-        path = _extend_path(path, reader.word(commands, path), commands)
+        path = _extend_path(path, reader.word(path), commands)
     command = commands[path]
     reader.read_command(command)
     return command, reader.values
@@ -64,25 +63,30 @@ def _extend_path(path: tuple[str, ...], word: str, commands: Commands) -> tuple[
 class _Reader:
     """Consumes the arguments from left to right."""
 
-    def __init__(self, arguments: Sequence[str], global_options: Sequence[Option]) -> None:
+    def __init__(
+        self, arguments: Sequence[str], commands: Commands, global_options: Sequence[Option]
+    ) -> None:
+        self._commands = commands
+        self._path: tuple[str, ...] = ()
         self._arguments = list(arguments)
         self._at = 0
         self._globals = global_options
+        self._known = {name: each for each in (*global_options, JSON) for name in each.names}
         self.values: Values = {}
-        self._set_defaults(global_options)
+        self._set_defaults((*global_options, JSON))
 
     @property
     def _done(self) -> bool:
         return self._at >= len(self._arguments)
 
-    def word(self, commands: Commands, path: tuple[str, ...]) -> str:
+    def word(self, path: tuple[str, ...]) -> str:
         """Return the next word of the command's name, consuming any global options before it."""
         while not self._done:
-            argument = self._take_word({n: o for o in self._globals for n in o.names})
+            argument = self._take_word(self._known)
             if argument == "help":
-                raise HelpRequested(self._help(path, commands))
-            if argument == "--help" or (argument == "-h" and path):
-                raise HelpRequested(overview(path, commands, self._globals))
+                raise self._help_on_next_words(path)
+            if argument == "--help" or (path and self._is_short_help(argument)):
+                raise self._help(path)
             if argument in ("--version", "-V"):
                 raise VersionRequested
             if not argument.startswith("-") or argument == "-":
@@ -90,31 +94,42 @@ class _Reader:
                 first, *rest = re.split(f"[{SPACES}]+", argument.strip(SPACES))
                 self._arguments[self._at : self._at] = rest
                 return plain(first)
-            self._option(argument, {n: o for o in self._globals for n in o.names})
-        raise HelpRequested(overview(path, commands, self._globals), explicit=False)
+            self._option(argument, self._known)
+        raise self._help(path, explicit=False)
 
-    def _help(self, path: tuple[str, ...], commands: Commands) -> str:
-        """Return the help text for the command named by the words after `help`."""
+    def _is_short_help(self, argument: str) -> bool:
+        following = "" if self._done else self._arguments[self._at]
+        return argument == "-h" and not re.match(r"[0-9a-fA-F]+@", following)
+
+    def _help(self, path: tuple[str, ...], explicit: bool = True) -> HelpRequested:
+        from garage_lite.cli.shell.usage import help_text  # imported late: a node never needs it
+
+        return HelpRequested(help_text(path, self._commands), explicit)
+
+    def _help_on_next_words(self, path: tuple[str, ...]) -> HelpRequested:
+        """Return the help that the words after `help` ask for."""
+        if self._arguments[self._at :] in (["options"], ["flags"]):
+            from garage_lite.cli.shell.usage import options_help
+
+            return HelpRequested(options_help(self._globals))
         for word in self._arguments[self._at :]:
-            if path in commands or word.startswith("-"):
+            if path in self._commands or word.startswith("-"):
                 break
-            path = _extend_path(path, word, commands)
-        if path in commands:
-            return usage(commands[path], self._globals)
-        return overview(path, commands, self._globals)
+            path = _extend_path(path, word, self._commands)
+        return self._help(path)
 
     def read_command(self, command: Command) -> None:
-        self._set_defaults(command.options)
-        known = {n: o for o in self._globals for n in o.names if n.startswith("--")}
-        known |= {name: option for option in command.options for name in option.names}
+        self._path = command.path
+        self._set_defaults([option for option in command.options if option is not JSON])
+        known = self._known | {name: option for option in command.options for name in option.names}
         words: list[str] = []
         while not self._done:
             argument = self._take_word(known)
             if argument == "--":
                 words += self._arguments[self._at :]
                 break
-            if argument in ("--help", "-h"):
-                raise HelpRequested(usage(command, self._globals))
+            if argument == "--help" or self._is_short_help(argument):
+                raise self._help(command.path)
             if argument in ("--version", "-V") and argument not in known:
                 raise VersionRequested
             if argument.startswith("-") and argument != "-":
@@ -123,11 +138,16 @@ class _Reader:
                     self._read_more_values(option)
             else:
                 words.append(argument)
+        if self.values[JSON.field] and JSON not in command.options:
+            raise UsageError(
+                f"`{' '.join(command.path)}` has no --json, which is for the commands that list or"
+                " show something"
+            )
         self._assign_positionals(command, words)
         for option in command.options:
             if option.required and self.values[option.field] is None:
                 raise UsageError(
-                    f"{option.names[-1]} <{option.value}> is missing\n\n{usage_line(command)}"
+                    f"{option.names[-1]} <{option.value}> is missing\n\n{command.usage_line}"
                 )
 
     def _set_defaults(self, options: Sequence[Option]) -> None:
@@ -180,7 +200,7 @@ class _Reader:
     def _find(self, name: str, known: Mapping[str, Option]) -> Option:
         option = known.get(name)
         if option is None:
-            raise UsageError(f"unknown option {name}{_suggest(name, known)}")
+            raise UsageError(f"unknown option {name}{_suggest(name, known, self._path)}")
         return option
 
     def _set(self, name: str, option: Option, value: str | None) -> None:
@@ -206,10 +226,10 @@ class _Reader:
             else:
                 self.values[positional.field] = words.pop(0) if words else None
             if positional.required and not self.values[positional.field]:
-                raise UsageError(f"<{positional.name}> is missing\n\n{usage_line(command)}")
+                raise UsageError(f"<{positional.name}> is missing\n\n{command.usage_line}")
             _check_choice(positional, self.values[positional.field])
         if words:
-            raise UsageError(f"unexpected argument {words[0]!r}\n\n{usage_line(command)}")
+            raise UsageError(f"unexpected argument {words[0]!r}\n\n{command.usage_line}")
 
 
 def _check_choice(positional: Positional, word: str | None) -> None:
@@ -218,13 +238,15 @@ def _check_choice(positional: Positional, word: str | None) -> None:
         raise UsageError(f"<{positional.name}> can't be {word!r}; expected one of {expected}")
 
 
-def _suggest(word: str, known: Mapping[str, Any] | Sequence[str]) -> str:
+def _suggest(word: str, known: Mapping[str, Any] | Sequence[str], path: tuple[str, ...]) -> str:
     import difflib  # imported late: only a mistyped command needs it
 
     close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
-    return f" (did you mean {close[0]}?)" if close else f" (see {PROGRAM} --help)"
+    return (
+        f" (did you mean {close[0]}?)" if close else f" (see {' '.join((PROGRAM, *path))} --help)"
+    )
 
 
 def _no_command(path: tuple[str, ...], word: str, commands: Commands) -> str:
     known = {c[len(path)] for c in commands if c[: len(path)] == path and len(c) > len(path)}
-    return f"unknown command {' '.join((*path, word))!r}{_suggest(word, sorted(known))}"
+    return f"unknown command {' '.join((*path, word))!r}{_suggest(word, sorted(known), path)}"

@@ -2,64 +2,126 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import textwrap
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from garage_lite.cli.shell.command import PROGRAM, Command, Commands, Option
+from garage_lite.cli.grammar.contents import ENTRIES, SECTIONS
+from garage_lite.cli.shell.command import JSON, PROGRAM, Command, Commands, Option
+
+WIDTH: Final = 80
+NAME_WIDTH_MAX: Final = 28
+"""A longer name gets a line of its own, so that the descriptions keep their room."""
+
+Row = tuple[str, str]
+
+_HELP: Final = ("-h, --help", "Print this help")
+_VERSION: Final = ("-V, --version", "Print the version")
+_JSON: Final = (JSON.names[0], "Print JSON, if the command lists or shows something")
+_GLOBAL_OPTIONS: Final = f"Run `{PROGRAM} help options` for global options, such as --config."
 
 
-def overview(path: tuple[str, ...], commands: Commands, global_options: Sequence[Option]) -> str:
-    """Return the help text that lists and describes the commands under a prefix."""
-    shown = [c for p, c in commands.items() if p[: len(path)] == path and not c.hidden]
-    rows = [("  " + " ".join(c.path) + _arguments(c), c.about) for c in shown]
-    lines = [] if path else [f"{PROGRAM}: a self-hosted S3 object store, compatible with Garage"]
-    lines += [f"Usage: {PROGRAM} [OPTIONS] {' '.join((*path, '<COMMAND>'))}", "", "Commands:"]
-    for name, about in rows:
-        lines += [f"{name:<40}{about}"] if len(name) < 39 else [name, f"{'':<40}{about}"]
-    common = _TOP_LEVEL_HELP if not path else _COMMAND_HELP
-    options = _option_lines(global_options, short=not path)
-    return "\n".join([*lines, "", "Options:", *options, *common])
+def help_text(path: tuple[str, ...], commands: Commands) -> str:
+    """Return the help of the program, of a group or of a command."""
+    if path in commands:
+        return _command_help(commands[path])
+    return _group_help(path, commands) if path else _program_help()
 
 
-def usage(command: Command, global_options: Sequence[Option]) -> str:
-    """Return the full help text for one command."""
-    lines = [*filter(None, (command.about, command.exit_note)), "", usage_line(command)]
-    if command.positionals:
-        lines += ["", "Arguments:"]
+def options_help(global_options: Sequence[Option]) -> str:
+    """Return the help that `help options` prints."""
+    about = (
+        "Global options go before or after the command. After it, -h alone prints its help, and an"
+        " option of the command takes precedence over one of the same name. The brackets name the"
+        " environment variable that sets an option, and its default."
+    )
+    rows = [*_option_rows(global_options), _JSON, ("--help", "Print the help"), _VERSION]
+    return _paragraphs(_wrapped(about), _table("Global Options", rows))
+
+
+def _program_help() -> str:
+    width = max(map(len, ENTRIES))
+    options = [("-c, --config", "Configuration file [/etc/garage.toml]"), _JSON, _VERSION]
+    return _paragraphs(
+        [
+            f"{PROGRAM}: a self-hosted S3 object store, compatible with Garage",
+            f"Usage: {PROGRAM} [OPTIONS] <COMMAND>",
+        ],
+        *(
+            _table(heading, [(name, entry.summary) for name, entry in entries.items()], width)
+            for heading, entries in SECTIONS.items()
+        ),
+        [
+            *_table("Options", options, width),
+            f"For more, run `{PROGRAM} help <COMMAND>` or `{PROGRAM} help options`.",
+        ],
+    )
+
+
+def _group_help(path: tuple[str, ...], commands: Commands) -> str:
+    (name,) = path
+    rows = [(p[-1], each.about) for p, each in commands.items() if p[0] == name and not each.hidden]
+    return _paragraphs(
+        [f"Usage: {PROGRAM} [OPTIONS] {name} <COMMAND>"],
+        _wrapped(ENTRIES[name].about),
+        _table("Commands", rows),
+        _examples(path, ENTRIES[name].examples),
+        [f"Run `{PROGRAM} {name} <COMMAND> --help` for a command's options."],
+    )
+
+
+def _command_help(command: Command) -> str:
+    arguments: list[Row] = []
     for positional in command.positionals:
-        lines.append(f"  {'<' + positional.name + '>':<36}{positional.about}")
-        lines += [f"    {word:<34}{about}" for word, about in positional.choices.items()]
-    lines += ["", "Options:", *_option_lines(command.options)]
-    taken = {name for option in command.options for name in option.names}
-    others = [o for o in global_options if not taken & {n for n in o.names if n[:2] == "--"}]
-    return "\n".join([*lines, *_option_lines(others, short=False), *_COMMAND_HELP])
+        arguments.append((f"<{positional.name}>", positional.about))
+        arguments += [(f"  {word}", about) for word, about in positional.choices.items()]
+    return _paragraphs(
+        [*_wrapped(command.about), *_wrapped(command.exit_note)],
+        [command.usage_line],
+        _table("Arguments", arguments),
+        _table("Options", [*_option_rows(command.options), _HELP]),
+        _examples(command.path, command.examples),
+        [_GLOBAL_OPTIONS],
+    )
 
 
-def usage_line(command: Command) -> str:
-    """Return the "Usage:" line for a command."""
-    return f"Usage: {PROGRAM} {' '.join(command.path)}{_arguments(command)}"
+def _option_rows(options: Iterable[Option]) -> list[Row]:
+    return [
+        (", ".join(option.names) + (f" <{option.value}>" if option.value else ""), option.about)
+        for option in options
+    ]
 
 
-def _arguments(command: Command) -> str:
-    shown = " [OPTIONS]" if command.options else ""
-    for positional in command.positionals:
-        dots = "..." if positional.many else ""
-        marks = "<>" if positional.required else "[]"
-        shown += f" {marks[0]}{positional.name}{marks[1]}{dots}"
-    return shown
-
-
-def _option_lines(options: Sequence[Option], short: bool = True) -> list[str]:
-    lines = []
-    for option in options:
-        names = [name for name in option.names if short or name.startswith("--")]
-        shown = ", ".join(names) + (f" <{option.value}>" if option.value else "")
-        lines.append(f"  {shown:<36}{option.about}")
+def _examples(path: tuple[str, ...], examples: Sequence[str]) -> list[str]:
+    """A long example is continued with a backslash before an option, so that it can be pasted."""
+    lines = ["Examples:" if len(examples) > 1 else "Example:"] if examples else []
+    for example in examples:
+        first, *options = f"  {' '.join((PROGRAM, *path, example))}".rstrip().split(" --")
+        lines.append(first)
+        for option in options:
+            if len(lines[-1]) + len(option) + len(" -- \\") > WIDTH:
+                lines[-1] += " \\"
+                lines.append("   ")
+            lines[-1] += f" --{option}"
     return lines
 
 
-_TOP_LEVEL_HELP: Final = (
-    f"  {'--help':<36}Print this help (-h is --rpc-host, as in Garage)",
-    f"  {'-V, --version':<36}Print the version",
-)
-_COMMAND_HELP: Final = (f"  {'-h, --help':<36}Print this help",)
+def _table(heading: str, rows: Sequence[Row], width: int = 0) -> list[str]:
+    width = width or max((len(name) for name, _ in rows if len(name) <= NAME_WIDTH_MAX), default=0)
+    indent = " " * (width + 4)
+    lines = [f"{heading}:"] if rows else []
+    for name, about in rows:
+        first, *rest = _wrapped(about, WIDTH - len(indent))
+        lines += (
+            [f"  {name:<{width}}  {first}"] if len(name) <= width else [f"  {name}", indent + first]
+        )
+        lines += [indent + line for line in rest]
+    return lines
+
+
+def _wrapped(text: str, width: int = WIDTH) -> list[str]:
+    return textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
+
+
+def _paragraphs(*paragraphs: Sequence[str]) -> str:
+    return "\n\n".join("\n".join(lines) for lines in paragraphs if lines)
