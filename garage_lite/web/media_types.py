@@ -13,6 +13,8 @@ PLACEHOLDERS: Final = frozenset(["", "binary/octet-stream"])
 """Values that mean "no type was given". S3 reports binary/octet-stream in that case, and some
 clients send it back. application/octet-stream is different: it is a deliberate request to download
 the page instead of displaying it."""
+GENERIC: Final = PLACEHOLDERS | {UNKNOWN, "application/x-www-form-urlencoded"}
+"""The types that uploaders send for any file. The last one is curl's."""
 
 _TABLE: Final = """
 text/html                       html htm

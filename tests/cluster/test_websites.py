@@ -12,6 +12,7 @@ from tests.cluster.processes import ClusterNode, process_cluster
 from tests.process import REGION, Key, free_ports
 from tests.sigv4 import Client, Signer
 
+SMALL_BROTLI = b"\x0b\x02\x80small\x03"
 PAGE = b"<h1>hello</h1>" * 1000
 
 
@@ -38,7 +39,7 @@ def publish(node: ClusterNode, key: Key) -> None:
         assert client.call("PUT", "blog").status == 200
         assert client.call("PUT", "blog", "index.html", body=PAGE).status == 200
         assert client.call("PUT", "blog", "small.html", body=b"small").status == 200
-        assert client.call("PUT", "blog", "small.html.br", body=b"SMALL").status == 200
+        assert client.call("PUT", "blog", "small.html.br", body=SMALL_BROTLI).status == 200
 
 
 def all_get(browsers: Sequence[Browser], path: str, *shown: bytes, host: str = "blog") -> None:
@@ -58,7 +59,7 @@ def test_a_website_on_every_node(tmp_path: Path) -> None:
         all_get(browsers, "/")
         first.cli("bucket", "website", "--allow", "blog")
         all_get(browsers, "/", PAGE)
-        all_get(browsers, "/small.html", b"SMALL")
+        all_get(browsers, "/small.html", SMALL_BROTLI)
         all_get(browsers, "/nowhere")
         last.cli("bucket", "alias", "blog", "www.example.org")
         all_get(browsers, "/", PAGE, host="www.example.org")

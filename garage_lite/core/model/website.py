@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, NotRequired, TypedDict
-from urllib.parse import quote_from_bytes
+from urllib.parse import quote, quote_from_bytes
 
 from garage_lite.core.errors import InvalidSetting
 from garage_lite.core.limits import KEY_BYTES_MAX
@@ -33,10 +33,12 @@ CACHE_SECONDS: Final = "website-cache-seconds"
 is separate from the configuration, which S3 clients replace as a whole."""
 CACHE_SECONDS_MAX: Final = 86_400
 
-_HOST: Final = re.compile(r"[A-Za-z0-9._~:/%\[\]-]{1,255}", re.ASCII).fullmatch
+_HOST: Final = re.compile(r"(?=.{1,255}\Z)[\w.~:%\[\]-]*(/[!-~]*)?", re.ASCII).fullmatch
 """Matches a host name with an optional port and, as in AWS, an optional path."""
 _PATH_SAFE: Final = "/-_.~!$&'()*+,;=:@"
 """Characters that may appear unencoded in a path (RFC 3986, section 3.3)."""
+_NOT_IN_URL: Final = re.compile(r'[^!-~]|["<>\\]|%(?![0-9A-Fa-f]{2})')
+"""Matches what must be encoded even in the owner's text. Browsers read a backslash as a slash."""
 
 
 class RedirectTo(TypedDict):
@@ -206,7 +208,7 @@ def steps(document: WebsiteDocument, request: WebsiteRequest) -> Iterator[Routin
     every = document.get("redirect_all")
     if every is not None:
         yield RedirectStep(
-            _location(every["host"], every.get("protocol"), request.key, request), 301
+            _location(every["host"], every.get("protocol"), "", request.key, request), 301
         )
         return
     key = request.key
@@ -221,7 +223,7 @@ def steps(document: WebsiteDocument, request: WebsiteRequest) -> Iterator[Routin
     yield ServeStep(_with_index(document, key), status)
     if status == 200 and key and not key.endswith(b"/"):
         folder = key + b"/"
-        location = _location(None, None, folder, request)
+        location = _location(None, None, "", folder, request)
         yield RedirectStep(location, FOLDER_CODE, if_exists=_with_index(document, folder))
     fallback = find_rule(document, request.key, 404)
     if fallback is not None:
@@ -247,21 +249,26 @@ def find_rule(document: WebsiteDocument, key: bytes, error: int | None) -> Routi
 def follow(document: WebsiteDocument, rule: RoutingRule, request: WebsiteRequest) -> RoutingStep:
     """Return the step that results from applying `rule` to the request."""
     redirect = rule["redirect"]
-    target = _target_key(rule, request.key)
     if redirect["code"] in SERVE_CODES:
-        return ServeStep(_with_index(document, target), redirect["code"])
-    location = _location(redirect.get("host"), redirect.get("protocol"), target, request)
+        return ServeStep(_with_index(document, _target_key(rule, request.key)), redirect["code"])
+    written, rest = _target(rule, request.key)
+    location = _location(redirect.get("host"), redirect.get("protocol"), written, rest, request)
     return RedirectStep(location, redirect["code"])
 
 
-def _target_key(rule: RoutingRule, key: bytes) -> bytes:
+def _target(rule: RoutingRule, key: bytes) -> tuple[str, bytes]:
+    """Return the owner's text and the part of the visitor's key that follows it."""
     redirect = rule["redirect"]
     if "replace_key" in redirect:
-        return redirect["replace_key"].encode()
+        return redirect["replace_key"], b""
     if "replace_prefix" in redirect:
-        rest = key[len(rule.get("prefix", "").encode()) :]
-        return redirect["replace_prefix"].encode() + rest
-    return key
+        return redirect["replace_prefix"], key[len(rule.get("prefix", "").encode()) :]
+    return "", key
+
+
+def _target_key(rule: RoutingRule, key: bytes) -> bytes:
+    written, rest = _target(rule, key)
+    return written.encode() + rest
 
 
 def _with_index(document: WebsiteDocument, key: bytes) -> bytes:
@@ -270,14 +277,23 @@ def _with_index(document: WebsiteDocument, key: bytes) -> bytes:
     return key
 
 
-def _location(host: str | None, protocol: str | None, key: bytes, request: WebsiteRequest) -> str:
-    """Return the URL of `key`, with the request's query. The URL is on the same site unless a host
-    or a protocol is given."""
-    path = quote_from_bytes(key, safe=_PATH_SAFE)
-    query = f"?{request.query}" if request.query else ""
-    if host is None and protocol is None:
+def _location(
+    host: str | None, protocol: str | None, written: str, key: bytes, request: WebsiteRequest
+) -> str:
+    """Return the URL that consists of the owner's text, the visitor's key and the request's query.
+
+    `written` is part of a URL, and may have a query, a fragment and escapes. `key` is only data.
+    The URL is on the same site unless a host or a protocol is given.
+    """
+    site, slash, folder = (host or "").strip("/").partition("/")
+    written = _NOT_IN_URL.sub(lambda found: quote(found[0]), folder + slash + written)
+    is_in_query = "?" in written and "#" not in written
+    target = written + quote_from_bytes(key, safe="/" if is_in_query else _PATH_SAFE)
+    if request.query:
+        target, mark, fragment = target.partition("#")
+        target += f"{'&' if '?' in target else '?'}{request.query}{mark}{fragment}"
+    if not site and protocol is None:
         # A URL that starts with two slashes would point to another site.
-        path = f"%2F{path[1:]}" if path.startswith("/") else path
-        return f"/{path}{query}"
-    site = (host or request.domain).rstrip("/")
-    return f"{protocol}://{site}/{path}{query}" if protocol else f"//{site}/{path}{query}"
+        return f"/%2F{target[1:]}" if target.startswith("/") else f"/{target}"
+    scheme = f"{protocol}:" if protocol else ""
+    return f"{scheme}//{site or request.domain}/{target}"

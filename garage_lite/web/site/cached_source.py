@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import aclosing
 
 from garage_lite.core.limits import WEBSITE_CONTENT_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
@@ -58,12 +57,7 @@ class CachedSource(PageSource):
             return
         content = self._cache.content(self._bucket, version)
         if content is None:
-            whole = HttpResponse(200, [])
-            await super().attach(whole, key, version, 0, version.size)
-            content = whole.body
-            if whole.stream is not None:
-                async with aclosing(whole.stream) as stream:
-                    content = b"".join([piece async for piece in stream])
+            content = b"".join([chunk async for chunk in self.chunks(key, version)])
             self._cache.keep_content(self._bucket, version, content)
         reply.body = content[start:end]
 

@@ -5,12 +5,22 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from garage_lite.core.model.objects import ObjectVersion
+
 
 class Coding(NamedTuple):
     name: str
     """Name in the Content-Encoding header."""
     suffix: bytes
     """Key suffix under which the compressed variant is stored beside the original."""
+
+
+class Variant(NamedTuple):
+    """An object whose name says that it is a compressed copy of a page."""
+
+    key: bytes
+    version: ObjectVersion
+    coding: Coding
 
 
 CODINGS: Final = (Coding("br", b".br"), Coding("zstd", b".zst"), Coding("gzip", b".gz"))

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import AccessDenied, NodeError, NoSuchBucket, NoSuchKey, Unavailable
 from garage_lite.core.metrics import Labels, RequestMetrics
@@ -42,6 +42,9 @@ from garage_lite.web.site.content import PageRequest, has_readable_object, serve
 from garage_lite.web.site.error_page import error_page
 from garage_lite.web.site.host import read_target, site_aliases
 from garage_lite.web.site.source import PageSource
+
+if TYPE_CHECKING:
+    from garage_lite.web.site.variants import VariantChecker
 
 log: Final = logging.getLogger(__name__)
 METHODS: Final = ("GET", "HEAD", "OPTIONS")
@@ -84,6 +87,7 @@ class SiteService:
         self._environment = Environment(context.clock, context.trusted_proxies)
         names = ("host", "method") if context.host_in_metrics else ("method",)
         self.counts = RequestMetrics(*names, status_text=status_text)
+        self._checker: VariantChecker | None = None
 
     async def handle(self, exchange: HttpExchange) -> HttpResponse:
         """Return the response to a request.
@@ -117,6 +121,13 @@ class SiteService:
         from garage_lite.web.site.cached_source import CachedSource
 
         return CachedSource(objects, bucket, cache)
+
+    def _variant_checker(self) -> VariantChecker:
+        if self._checker is None:
+            from garage_lite.web.site.variants import VariantChecker
+
+            self._checker = VariantChecker(self._context.clock)
+        return self._checker
 
     async def _site(self, domain: str) -> Bucket:
         """Return the bucket that serves a domain. Raises NoSite or Unavailable."""
@@ -190,7 +201,7 @@ class SiteService:
             if index and not await has_readable_object(source, index, may_read):
                 return None
             return HttpResponse(step.status, [("Location", step.location)])
-        request = page_request(step, exchange, may_read)
+        request = page_request(step, exchange, may_read, self._variant_checker)
         try:
             return await serve_page(source, request)
         except NodeError:
@@ -254,7 +265,12 @@ def status_text(status: int) -> str:
     return f"{status} {HTTPStatus(status).phrase}"
 
 
-def page_request(step: ServeStep, exchange: HttpExchange, may_read: ReadCheck) -> PageRequest:
+def page_request(
+    step: ServeStep,
+    exchange: HttpExchange,
+    may_read: ReadCheck,
+    checker: Callable[[], VariantChecker],
+) -> PageRequest:
     """Return the page request for a step.
 
     Conditions and ranges are ignored if the page is served in place of the requested one.
@@ -266,8 +282,10 @@ def page_request(step: ServeStep, exchange: HttpExchange, may_read: ReadCheck) -
         status=step.status,
         with_content=exchange.method == "GET",
         accept_encoding=header("Accept-Encoding"),
+        destination=header("Sec-Fetch-Dest"),
         header=header if own else _no_header,
         may_read=may_read,
+        checker=checker,
     )
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
@@ -36,6 +37,19 @@ class PageSource:
     ) -> None:
         """Set the body to the bytes [start, end) of the last page, or of one of its variants."""
         await attach_content(reply, self._objects, self._bucket, key, version, start, end)
+
+    async def chunks(
+        self, key: bytes, version: ObjectVersion, start: int = 0, end: int | None = None
+    ) -> AsyncGenerator[bytes]:
+        """Yield the bytes [start, end) of a version. The caller must close the generator."""
+        read, end = HttpResponse(), version.size if end is None else end
+        await attach_content(read, self._objects, self._bucket, key, version, start, end)
+        if read.stream is None:
+            yield read.body
+            return
+        async with aclosing(read.stream) as stream:
+            async for chunk in stream:
+                yield chunk
 
     def drop_cached(self) -> bool:
         """Drop the cached results that the request has used, and return whether there were any."""

@@ -104,11 +104,33 @@ def test_the_first_rule_that_fits_decides() -> None:
         ({"replace_prefix": ""}, "/page?q"),
         ({"replace_prefix": "/evil.example/"}, "/%2Fevil.example/page?q"),
         ({"host": "example.net", "replace_key": ""}, "//example.net/?q"),
+        ({"replace_prefix": "#/"}, "/?q#/page"),
+        ({"replace_prefix": "app?v=1#!/"}, "/app?v=1&q#!/page"),
+        ({"replace_key": "search?q=1"}, "/search?q=1&q"),
+        ({"replace_key": "a#b?c"}, "/a?q#b?c"),
+        ({"replace_key": "caf%C3%A9/"}, "/caf%C3%A9/?q"),
+        ({"replace_key": "café 100%/"}, "/caf%C3%A9%20100%25/?q"),
+        ({"replace_key": "\\other.example\r\nA: b"}, "/%5Cother.example%0D%0AA:%20b?q"),
+        ({"host": "example.net/caf%C3%A9/#"}, "//example.net/caf%C3%A9/?q#/old/page"),
+        ({"host": "/", "protocol": "https"}, "https://blog.example.org/old/page?q"),
     ],
 )
 def test_where_a_rule_leads(target: dict[str, Any], location: str) -> None:
     document = site(rule(307, on={"prefix": "old/"}, **target))
     assert tried(document, "/old/page", "q") == [RedirectStep(location, 307)]
+
+
+@pytest.mark.parametrize(
+    ("written", "location"),
+    [
+        ("", "/%2Fa%5C%3F%23%2541&b=+%0D%0A"),
+        ("#/", "/#//a%5C%3F%23%2541&b=+%0D%0A"),
+        ("find?q=", "/find?q=/a%5C%3F%23%2541%26b%3D%2B%0D%0A"),
+    ],
+)
+def test_the_visitors_part_is_only_data(written: str, location: str) -> None:
+    document = site(rule(replace_prefix=written))
+    assert tried(document, "//a\\?#%41&b=+\r\n") == [RedirectStep(location, 302)]
 
 
 def test_a_rule_without_condition_is_for_every_request() -> None:
@@ -179,7 +201,7 @@ def test_a_redirect_stays_on_the_site_and_names_the_key(
             assert parts.netloc == "h"
             assert step.location.isascii()
             if raw[1:].startswith(prefix_raw):
-                target = replaced.encode("utf-8", "ignore") + raw[1 + len(prefix_raw) :]
+                target = unquote_to_bytes(replaced) + raw[1 + len(prefix_raw) :]
                 assert unquote_to_bytes(step.location) == b"/" + target
 
 

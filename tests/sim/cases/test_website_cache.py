@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import gzip
 import random
 import tracemalloc
 from types import SimpleNamespace
@@ -117,11 +118,12 @@ def test_repeated_requests_need_no_rpc_and_a_steady_visitor_never_waits(replica)
     @on_site(10, replica=replica)
     async def check(site):
         large = random.Random(1).randbytes(600_000 if replica else 100_000)
+        packed = gzip.compress(b"a", mtime=0)
         index = await site.put("docs/index.html", b"index")
         for key, content in {
             "404.html": b"no",
             "a.js": b"a",
-            "a.js.gz": b"z",
+            "a.js.gz": packed,
             "big": large,
         }.items():
             await site.put(key, content)
@@ -135,7 +137,7 @@ def test_repeated_requests_need_no_rpc_and_a_steady_visitor_never_waits(replica)
             ("/docs/", {"If_None_Match": f'"{index.etag_text}"'}, 304, b""),
             ("/docs", {}, 302, b""),
             ("/missing", {}, 404, b"no"),
-            ("/a.js", {}, 200, b"z"),
+            ("/a.js", {}, 200, packed),
             ("/a.js", {"Accept_Encoding": "br"}, 200, b"a"),
             ("/big", {"Range": "bytes=5-9"}, 206, large[5:10]),
             ("/big", {}, 200, large),

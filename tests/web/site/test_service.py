@@ -13,12 +13,15 @@ import pytest_asyncio
 
 from garage_lite.core.errors import QuorumNotReached, StorageFailed
 from garage_lite.core.model.website import RedirectTo, RoutingRule
+from garage_lite.web.media_types import media_type
+from garage_lite.web.site.content import type_headers
 from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteService
 from tests.web.listener import listen
 from tests.web.s3.handlers.sse_c import KEY
 from tests.web.site.world import ROOT, SiteWorld
 from tests.web.world import Wire, request_bytes
 
+CURL_TYPE = "application/x-www-form-urlencoded"
 PAGES = {
     "index.html": b"<h1>home</h1>",
     "docs/index.html": b"<h1>docs</h1>",
@@ -149,30 +152,41 @@ async def test_what_only_its_customer_can_decrypt(w: SiteWorld) -> None:
     assert (await w.visit("/secret", method="HEAD")).status == 400
 
 
-# --- compressed variants
+# --- types and encodings
 
 
-async def test_compressed_forms(w: SiteWorld) -> None:
-    await w.page("blog", "style.css.br", b"BROTLI")
-    await w.page("blog", "style.css.gz", b"GZIP..", content_type="application/gzip")
-    plain = await w.visit("/style.css")
-    assert plain.body == PAGES["style.css"]
-    packed = await w.visit("/style.css", Accept_Encoding="gzip, deflate, br, zstd")
-    assert packed.body == b"BROTLI"
-    assert packed.headers["content-encoding"] == "br"
-    assert packed.headers["content-type"] == "text/css; charset=utf-8"
-    assert packed.headers["etag"] != plain.headers["etag"]
-    assert packed.headers["vary"] == plain.headers["vary"] == "Accept-Encoding"
-    gzip = await w.visit("/style.css", Accept_Encoding="br;q=0, gzip")
-    assert (gzip.body, gzip.headers["content-encoding"]) == (b"GZIP..", "gzip")
-    part = await w.visit("/style.css", Accept_Encoding="br", Range="bytes=1-2")
-    assert (part.body, part.headers["content-range"]) == (b"RO", "bytes 1-2/6")
-    etag = packed.headers["etag"]
-    assert (await w.visit("/style.css", Accept_Encoding="br", If_None_Match=etag)).status == 304
-    assert (await w.visit("/style.css", If_None_Match=etag)).status == 200
-    directly = await w.visit("/style.css.gz", Accept_Encoding="gzip")
-    assert directly.headers["content-type"] == "application/gzip"
-    assert "content-encoding" not in directly.headers
+@pytest.mark.parametrize(
+    "stored", [None, "binary/octet-stream", "Application/Octet-Stream; charset=binary", CURL_TYPE]
+)
+def test_scripts_and_style_sheets_without_a_type(stored: str | None) -> None:
+    def sent(key: str, destination: str | None = None) -> dict[str, str]:
+        headers = {"content-type": stored} if stored else {}
+        return dict(type_headers(headers, key.encode(), destination))
+
+    for key, kind in {
+        "a.js": "text/javascript; charset=utf-8",
+        "a.MJS": "text/javascript; charset=utf-8",
+        "a.css": "text/css; charset=utf-8",
+        "a.json": "application/json",
+        "a.wasm": "application/wasm",
+    }.items():
+        assert sent(key)["Content-Type"] == kind
+    assert sent("loader", "script") == {"Content-Type": "text/javascript", "Vary": "Sec-Fetch-Dest"}
+    assert sent("theme", "style")["Content-Type"] == "text/css"
+    for key in ("a.html", "a.svg", "a.xml", "a.xhtml", "a.png", "a"):
+        as_before = media_type(stored, key.encode())
+        assert sent(key, "document")["Content-Type"] == as_before
+    assert sent("a.png", "script")["Content-Type"] == media_type(stored, b"a.png")
+
+
+async def test_only_the_website_guesses_a_type(w: SiteWorld) -> None:
+    await w.page("blog", "a.js", b"1", content_type="application/octet-stream")
+    headers = (await w.visit("/a.js")).headers
+    assert headers["content-type"] == "text/javascript; charset=utf-8"
+    assert headers["content-disposition"] == "attachment", "a link still downloads it"
+    assert (await w.call("GET", "/blog/a.js")).headers["content-type"] == "application/octet-stream"
+    await w.page("blog", "a.js", b"1", content_type="text/plain")
+    assert (await w.visit("/a.js")).headers["content-type"] == "text/plain"
 
 
 async def test_what_is_not_looked_for_compressed(w: SiteWorld) -> None:

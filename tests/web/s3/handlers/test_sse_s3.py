@@ -1,5 +1,6 @@
 """Tests SSE-S3 and a bucket's default encryption over HTTP."""
 
+import gzip
 import itertools
 from hashlib import md5
 
@@ -180,9 +181,10 @@ async def test_each_object_has_its_own_key_in_fields_that_no_customer_key_matche
 
 
 async def test_a_website_decrypts_pages_and_their_compressed_variants(tmp_path):
+    packed = gzip.compress(ONE)
     async with SiteWorld(tmp_path) as w:
         await w.site("blog", {})
-        for name, content in (("index.html", ONE), ("index.html.gz", b"packed")):
+        for name, content in (("index.html", ONE), ("index.html.gz", packed)):
             await w.call("PUT", f"/blog/{name}", body=content, headers=SSE)
         assert (await w.visit("/")).body == ONE
-        assert (await w.visit("/", Accept_Encoding="gzip")).body == b"packed"
+        assert (await w.visit("/", Accept_Encoding="gzip")).body == packed
