@@ -28,7 +28,12 @@ APPLICATIONS = {
 """Virtual environments for the applications that the tests run, and their lock files."""
 MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
 NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
-CONDA_PACKAGES = {MINIO_CLIENT: "minio-client", NEWEST_PYTHON: "python=3.15"}
+HELM = ROOT / "build" / "helm" / "bin" / "helm"
+CONDA_PACKAGES = {
+    MINIO_CLIENT: "minio-client",
+    NEWEST_PYTHON: "python=3.15",
+    HELM: "kubernetes-helm",
+}
 """Programs that Debian 12 lacks, and the package of each on conda-forge."""
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"

@@ -117,7 +117,10 @@ REQUIREMENTS: Final = {
         {
             "lego": "lego",
             "pebble": "pebble",
-        }
+            "runc": "runc",
+            "umoci": "umoci",
+        },
+        from_conda=(environment.HELM,),
     ),
 }
 """What each tier or part needs in addition to COMMON_COMMANDS."""
@@ -234,7 +237,8 @@ def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
 def _install(names: Iterable[str], *, selection: bool = False) -> None:
     """Install what these tiers or parts need, as far as this user can.
 
-    CI's `selection` has no test of the applications from PyPI, which take minutes to install.
+    CI's `selection` has no test of the applications from PyPI, which take minutes to install,
+    and none that runs Helm.
     """
     needs = [REQUIREMENTS[name] for name in names]
     commands = dict(COMMON_COMMANDS)
@@ -247,6 +251,8 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     if not selection and any(each.applications for each in needs):
         environment.ensure_applications()
     for program in (program for each in needs for program in each.from_conda):
+        if selection and program == environment.HELM:
+            continue
         if not environment.ensure_from_conda(program):
             _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")
     if any(each.node_modules for each in needs) and javascript.has_node():

@@ -12,9 +12,13 @@ import tarfile
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import environment
+from builders import container, freezing
 from tests.process import READY_SECONDS_MAX
+from tests.requirements import require_programs, require_root, unavailable
 from tests.waiting import until
 
+DEFAULT, NONROOT = "", "-nonroot"
 DOCKER_CAPABILITIES = [
     *("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
     *("SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
@@ -40,6 +44,26 @@ def unpack(archive: Path, name: str, directory: Path) -> Image:
     return Image(root, settings, docker["Layers"])
 
 
+def archive(tag: str) -> Path:
+    return environment.ROOT / "dist" / f"garage-lite-{freezing.version()}-amd64{tag}.oci.tar"
+
+
+def built_image(tag: str, directory: Path) -> Image:
+    """Unpack an image that the part `packages` has built, or end the test."""
+    require_root("run a container")
+    require_programs("umoci", "runc")
+    if not archive(tag).exists():
+        unavailable("the images are not built: run `packaging/bootstrap.py test --long packages`")
+    return unpack(archive(tag), f"{container.NAME}:{freezing.version()}{tag}", directory)
+
+
+def apply_fs_group(volume: Path, group: int) -> None:
+    """Do what the kubelet does when it mounts a volume for a pod with fsGroup."""
+    for path in (volume, *volume.rglob("*")):
+        os.chown(path, -1, group)
+        path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
+
+
 class Container:
     """One container, with a network of its own. Its writable layer outlasts a restart."""
 
@@ -49,6 +73,10 @@ class Container:
         directory.mkdir()
         subprocess.run(["cp", "-al", image.root, self.root], check=True)
         self.mounts: dict[str, Path] = {}
+        self.read_only_mounts: list[str] = []
+        self.network: str | None = None
+        """The path of a network namespace to join."""
+        self.groups: list[int] = []
         self.environment: dict[str, str] = {}
         self.entrypoint: list[str] | None = None
         self.command: list[str] = []
@@ -68,11 +96,12 @@ class Container:
         bounding = [f"CAP_{name}" for name in self.capabilities]
         held = [] if uid else bounding
         given = [f"{name}={value}" for name, value in self.environment.items()]
+        network = {"type": "network", "path": self.network or ""}
         return {
             "ociVersion": "1.0.2",
             "root": {"path": str(self.root), "readonly": self.read_only},
             "process": {
-                "user": {"uid": uid, "gid": gid},
+                "user": {"uid": uid, "gid": gid, "additionalGids": self.groups},
                 "args": ["/usr/bin/tini", "--"] * self.init + words,  # Docker's init is tini too
                 "cwd": self.settings["WorkingDir"],
                 "env": self.settings["Env"] + given,
@@ -83,11 +112,15 @@ class Container:
                 {"destination": "/proc", "type": "proc", "source": "proc"},
                 {"destination": "/dev", "type": "tmpfs", "source": "tmpfs"},
                 *(
-                    {"destination": point, "source": str(source), "options": ["bind"]}
+                    {
+                        "destination": point,
+                        "source": str(source),
+                        "options": ["bind"] + ["ro"] * (point in self.read_only_mounts),
+                    }
                     for point, source in self.mounts.items()
                 ),
             ],
-            "linux": {"namespaces": [{"type": each} for each in ("pid", "mount", "network")]},
+            "linux": {"namespaces": [{"type": "pid"}, {"type": "mount"}, network]},
         }
 
     def launch(self) -> subprocess.Popen[bytes]:

@@ -10,19 +10,22 @@ from pathlib import Path
 import pytest
 import yaml
 
-import environment
 from builders import container, freezing, inventory
 from garage_lite.cli.shell.container_user import NONROOT_TAG, NONROOT_UID
 from garage_lite.updates.program import CONTAINER_DIRECTORY
 from tests.clients.pages import shown
-from tests.packaging.containers import Container, unpack
-from tests.requirements import require_programs, require_root, unavailable
+from tests.packaging.containers import (
+    DEFAULT,
+    NONROOT,
+    Container,
+    apply_fs_group,
+    archive,
+    built_image,
+)
 from tests.waiting import until
 
-DEFAULT, NONROOT = "", "-nonroot"
 VERSION = freezing.version()
 SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]
-POD = yaml.safe_load(shown("../container", "yaml", 1))["spec"]["template"]["spec"]
 S3_PORT, CONSOLE_PORT = (mapping.rpartition(":")[2] for mapping in SERVICE["ports"])
 (MOUNT_POINT,) = (mapping.partition(":")[2] for mapping in SERVICE["volumes"])
 MINIO_SERVICES = yaml.safe_load(Path(__file__).with_name("minio_services.yaml").read_text())
@@ -42,22 +45,9 @@ api_bind_addr = "[::]:3900"
 """
 
 
-def archive(tag):
-    return environment.ROOT / "dist" / f"garage-lite-{VERSION}-amd64{tag}.oci.tar"
-
-
 @pytest.fixture(scope="module")
 def images(tmp_path_factory):
-    require_root("run a container")
-    require_programs("umoci", "runc")
-    if not archive(NONROOT).exists():
-        unavailable("the images are not built: run `packaging/bootstrap.py test --long packages`")
-    return {
-        tag: unpack(
-            archive(tag), f"{container.NAME}:{VERSION}{tag}", tmp_path_factory.mktemp("oci")
-        )
-        for tag in (DEFAULT, NONROOT)
-    }
+    return {tag: built_image(tag, tmp_path_factory.mktemp("oci")) for tag in (DEFAULT, NONROOT)}
 
 
 @pytest.fixture
@@ -90,13 +80,6 @@ def folder(path, owner, mode=0o755):
     os.chown(path, owner, owner)
     path.chmod(mode)
     return path
-
-
-def apply_fs_group(volume, group):
-    """Do what the kubelet does when it mounts a volume for a pod with fsGroup."""
-    for path in (volume, *volume.rglob("*")):
-        os.chown(path, -1, group)
-        path.chmod(path.stat().st_mode | (0o2770 if path.is_dir() else 0o660))
 
 
 def owners(directory):
@@ -172,17 +155,13 @@ def test_the_manuals_service_serves_stops_and_keeps_its_data(create, volume):
     box.stop_cleanly()
 
 
-def test_the_manuals_pod_starts_twice(create, volume):
-    (described,), group = POD["containers"], POD["securityContext"]["fsGroup"]
-    assert described["image"].endswith(f":{NONROOT_TAG}")
+def test_a_pod_with_fs_group_starts_twice(create, volume):
     box = create(NONROOT, **LOCKED_DOWN)
-    assert POD["securityContext"]["runAsNonRoot"] and int(box.user.split(":")[0]) != 0
     os.chown(volume, 0, 0)
     for is_first in (True, False):
-        apply_fs_group(volume, group)
+        apply_fs_group(volume, container.USER_ID)
         box.start()
-        probe = described["readinessProbe"]["httpGet"]
-        box.curl(probe["port"], probe["path"])
+        box.curl(S3_PORT, "/minio/health/ready")
         if is_first:
             store(box)
         assert s3(box, "/photos/cat") == CONTENT
@@ -299,7 +278,7 @@ def test_a_volume_moves_between_the_tags(create, volume):
 def test_roots_volume_moves_to_the_nonroot_tag_as_the_manual_says(create, volume):
     first_run(create(DEFAULT, mounts={MOUNT_POINT: folder(volume, 0)}))
     assert "chown -R 1000:1000" in create(NONROOT).refusal()
-    (line,) = (each for each in shown("../container", "sh", 3).splitlines() if "chown" in each)
+    (line,) = (each for each in shown("../container", "sh", 4).splitlines() if "chown" in each)
     options, _, words = line.partition(" garage-lite ")
     assert "--user 0:0" in options and "--entrypoint chown" in options
     added = re.findall(r"--cap-add (\w+)", options)
