@@ -42,7 +42,6 @@ from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
-from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.core.store.world import Bytes
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
@@ -140,7 +139,7 @@ class Machine(SimNode):
 
     async def troubles(self) -> set[str]:
         """Return the kinds of problems and notices, and the actions that `troubles` advises."""
-        found = await self.run(lambda _: list_problems.run(self.admin, AdminFields(None)))
+        found = await self.run(lambda _: list_problems.run(self.admin, None))
         kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
         return kinds | {action["name"] for each in found["troubles"] for action in each["actions"]}
 
@@ -250,7 +249,7 @@ class Site(Cluster):
                 await machine.run(lambda node, s=secrets: node.storage.keyring.restore(s))
 
     async def accept_losses(self) -> None:
-        await self.first.run(lambda _: accept_losses.run(self.first.admin, AdminFields(None)))
+        await self.first.run(lambda _: accept_losses.run(self.first.admin, {}))
 
     async def finish_upload(self) -> tuple[Name, bytes] | None:
         """Complete the unfinished upload. Return the new object, or None if that is refused."""

@@ -27,7 +27,9 @@ async def reason_to_wait(context: AdminContext, version: str | None) -> Wait | N
         if has_fault or state.notices or health(context).status != "healthy":
             return Wait.UNHEALTHY
         unused = partial(asyncio.sleep, 0)
-        asked = await on_nodes(context, get_status.name, peers, unused, {}, get_status.peer_seconds)
+        asked = await on_nodes(
+            context, get_status.signature, peers, unused, {}, get_status.peer_seconds
+        )
         statuses, errors = list(asked["success"].values()), list(asked["error"].values())
         if wait := wait_for_peers(statuses, errors, version):
             return wait

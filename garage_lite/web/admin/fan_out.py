@@ -11,17 +11,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.wire.mux import PeerFailed, missing_operation
+from garage_lite.web.admin.api import Request, Response, Signature
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import MultiResponse
+
 MESSAGE_CHARS_MAX: Final = 1000
 """Maximum length of another node's error message."""
+
+
+class _Failure:
+    """Why a node gave no response."""
+
+    def __init__(self, message: str) -> None:
+        self.message = message
 
 
 def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
@@ -41,56 +52,61 @@ def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
 
 async def on_nodes(
     context: AdminContext,
-    name: str,
+    operation: Signature[Request, Response],
     targets: Sequence[NodeId],
-    here: Callable[[], Awaitable[Any]],
-    body: Any,
+    here: Callable[[], Awaitable[Response]],
+    body: object,
     seconds: float,
-) -> dict[str, Any]:
-    """Run the operation `name` on each of `targets`.
+) -> MultiResponse[Response]:
+    """Run the operation on each of `targets`.
 
     This node runs `here`; other nodes are called with a timeout of `seconds`. A Malformed raised by
     `here` propagates, because every node would reject the request. Exceptions that indicate a bug
     propagate too.
     """
 
-    async def one(target: NodeId) -> tuple[bool, Any]:
+    async def one(target: NodeId) -> Response | _Failure:
         try:
             if target == context.facts.node:
-                return True, await here()
-            return await _call_remote(context, target, name, body, seconds)
+                return await here()
+            return await _call_remote(context, target, operation, body, seconds)
         except Malformed:
             raise
         except (GarageLiteError, AdminError) as failure:
-            return False, as_admin_error(failure).line
+            return _Failure(as_admin_error(failure).line)
 
-    responses = await asyncio.gather(*(one(target) for target in targets))
-    results = [
-        (target.hex(), *response) for target, response in zip(targets, responses, strict=True)
-    ]
-    return {
-        "success": {node: value for node, good, value in results if good},
-        "error": {node: value for node, good, value in results if not good},
-    }
+    results = await asyncio.gather(*(one(target) for target in targets))
+    responses: MultiResponse[Response] = {"success": {}, "error": {}}
+    for target, result in zip(targets, results, strict=True):
+        if isinstance(result, _Failure):
+            responses["error"][target.hex()] = result.message
+        else:
+            responses["success"][target.hex()] = result
+    return responses
 
 
 async def _call_remote(
-    context: AdminContext, target: NodeId, name: str, body: Any, seconds: float
-) -> tuple[bool, Any]:
-    """Call another node and return (success, result or error message). Raises NodeError."""
+    context: AdminContext,
+    target: NodeId,
+    operation: Signature[Request, Response],
+    body: object,
+    seconds: float,
+) -> Response | _Failure:
+    """Call another node and return its response, or why there is none. Raises NodeError."""
     if target not in context.up:
-        return False, "The node is not connected."
-    parameters = {"node": "self", "body": body}
+        return _Failure("The node is not connected.")
+    name, parameters = operation.name, {"node": "self", "body": body}
     try:
         reply = await context.cluster.call(target, JSON_API, [name, parameters], timeout=seconds)
     except PeerFailed as failure:
         if failure.code != "NoSuchEndpoint":
             raise
         # The node runs an older release, which callers must be able to tell from a failure.
-        return False, AdminError(failure.code, missing_operation(name)).line
+        return _Failure(AdminError(failure.code, missing_operation(name)).line)
     match reply.payload:
         case {"success": {**success}} if target.hex() in success:
-            return True, success[target.hex()]
+            response: Response = reply.payload["success"][target.hex()]
+            return response
         case {"error": {**error}} if target.hex() in error:
-            return False, str(error[target.hex()])[:MESSAGE_CHARS_MAX]
-    return False, "The node's answer can't be read."
+            return _Failure(str(error[target.hex()])[:MESSAGE_CHARS_MAX])
+    return _Failure("The node's answer can't be read.")

@@ -8,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
@@ -16,6 +16,9 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import AdminOperation, Authorize, Body
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import NodeSelection
 
 log = logging.getLogger(__name__)
 
@@ -95,13 +98,22 @@ async def _run(
         raise converted from error
 
 
+def _selection(parameters: Any) -> NodeSelection:
+    """Return the validated parameters of a per-node operation. Raises AdminError."""
+    usual: NodeSelection = {"node": "self", "body": {}}
+    if parameters == usual:
+        return usual  # Peers send this in the background, and it needs no validator.
+    from garage_lite.web.admin.api import common
+    from garage_lite.web.admin.protocol.validation import validated
+
+    selection: NodeSelection = validated(parameters, common.NodeSelection)
+    return selection
+
+
 async def _on_nodes(
     context: AdminContext, wanted: AdminOperation, parameters: Any, authorize: Authorize
 ) -> Any:
-    from garage_lite.web.admin.api.common import NodeSelection
-    from garage_lite.web.admin.protocol.validation import validated
-
-    selection: NodeSelection = validated(parameters, NodeSelection)
+    selection = _selection(parameters)
     targets, body = matching_nodes(context, selection["node"]), selection.get("body")
     here = partial(_run, context, wanted, body, authorize, "body")
-    return await on_nodes(context, wanted.name, targets, here, body, wanted.peer_seconds)
+    return await on_nodes(context, wanted.signature, targets, here, body, wanted.peer_seconds)

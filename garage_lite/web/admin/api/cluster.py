@@ -2,11 +2,11 @@
 
 from typing import Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import Count, DateTime
+from garage_lite.web.admin.api.common import Count, DateTime, ErrorDescription
 
 
 class PublicAddresses(TypedDict):
-    """The address that links and snippets use"""
+    """Garage Lite: the S3 address that links and snippets use."""
 
     s3Url: str | None
     """The first of configuredUrl, proxyUrl and the address under the node's domain"""
@@ -17,7 +17,7 @@ class PublicAddresses(TypedDict):
 
 
 class SetPublicEndpointRequest(TypedDict):
-    """The S3 address of the owner's proxy or tunnel"""
+    """Garage Lite: the S3 address of the owner's proxy or tunnel."""
 
     url: str
     """A URL without a path, or an empty string to remove the address"""
@@ -61,35 +61,51 @@ class StorageLimit(TypedDict):
     """False while the node recounts its blocks; `used` may then be inexact"""
 
 
-class NodeResp(TypedDict):
+class NodeSpace(TypedDict, total=False):
+    """The space that a node can use."""
+
+    dataPartition: FreeSpaceResp | None
+    """Space on the data disks"""
+    metadataPartition: FreeSpaceResp | None
+    """Space on the metadata disk"""
+    storageLimit: StorageLimit
+    """Garage Lite: the node's storage limit, if it has one"""
+
+
+class NodeReport(NodeSpace, total=False):
+    """What a node reports about itself, and the state of the connection to it."""
+
+    garageVersion: str | None
+    """Software version"""
+    addr: str | None
+    """RPC address"""
+    hostname: str | None
+    """Host name"""
+    lastSeenSecsAgo: Count | None
+    """Seconds since the node last responded, if it is down"""
+    resyncQueueLen: Count | None
+    """Number of blocks waiting for resync"""
+    resyncSecsLeft: Count | None
+    """Garage Lite: estimated seconds until resync finishes, if known"""
+    relayed: bool
+    """Garage Lite: whether the connection is relayed by a third node"""
+    roundTripMsec: float
+    """Garage Lite: round-trip time to the node in milliseconds"""
+    clockSkewMsec: int
+    """Garage Lite: how far the node's clock is ahead, in milliseconds"""
+
+
+class NodeResp(NodeReport):
     """The status of a node."""
 
     id: str
     """Node ID"""
-    garageVersion: NotRequired[str | None]
-    """Software version"""
-    addr: NotRequired[str | None]
-    """RPC address"""
-    hostname: NotRequired[str | None]
-    """Host name"""
     isUp: bool
     """Whether the node is reachable"""
-    lastSeenSecsAgo: NotRequired[Count | None]
-    """Seconds since the node last responded, if it is down"""
     role: NotRequired[NodeAssignedRole | None]
     """The node's role in the layout"""
     draining: bool
     """Whether the node only holds data of older layout versions"""
-    dataPartition: NotRequired[FreeSpaceResp | None]
-    """Space on the data disks"""
-    metadataPartition: NotRequired[FreeSpaceResp | None]
-    """Space on the metadata disk"""
-    storageLimit: NotRequired[StorageLimit]
-    """Garage Lite: the node's storage limit, if it has one"""
-    resyncQueueLen: NotRequired[Count | None]
-    """Number of blocks waiting for resync"""
-    resyncSecsLeft: NotRequired[Count | None]
-    """Garage Lite: estimated seconds until resync finishes, if known"""
     catchingUp: NotRequired[bool]
     """Garage Lite: whether the node is still receiving its replicas"""
     featureLevel: NotRequired[Count]
@@ -104,12 +120,6 @@ class NodeResp(TypedDict):
     """Garage Lite: whether a node without a role holds no more data"""
     alarms: NotRequired[list[str]]
     """Garage Lite: problems with peers"""
-    relayed: NotRequired[bool]
-    """Garage Lite: whether the connection is relayed by a third node"""
-    roundTripMsec: NotRequired[float]
-    """Garage Lite: round-trip time to the node in milliseconds"""
-    clockSkewMsec: NotRequired[int]
-    """Garage Lite: how far the node's clock is ahead, in milliseconds"""
 
 
 class GetClusterStatusResponse(TypedDict):
@@ -130,17 +140,8 @@ class SetRouterPortRequest(TypedDict, total=False):
     """Enable the port mapping"""
 
 
-class RouterPortIpv4Error(TypedDict, total=False):
-    """Why there is no IPv4 mapping. The other fields then describe the pinhole."""
-
-    code: str
-    """Error code, such as InvalidRequest or NoSuchBucket"""
-    message: str
-    """Human-readable error message"""
-    messageCode: str
-    """Identifies the message for translation, whatever its wording"""
-    values: dict[str, object]
-    """The values in the message, by name"""
+class RouterPortIpv4Error(ErrorDescription):
+    """Garage Lite: why the router has not mapped an IPv4 port."""
 
 
 class RouterPort(TypedDict):
@@ -164,7 +165,7 @@ class RouterPort(TypedDict):
 
 
 SetRouterPortResponse = RouterPort | None
-"""Garage Lite: the response of SetRouterPort."""
+"""Garage Lite: the port mapping, or null if there is none."""
 
 
 class TriedAddress(TypedDict):
@@ -207,7 +208,7 @@ class ConnectNodeResponse(TypedDict):
 
 
 ConnectClusterNodesResponse = list[ConnectNodeResponse]
-"""The response of ConnectClusterNodes."""
+"""The result for each node, in the order of the request."""
 
 
 class InviteClusterNodeRequest(TypedDict, total=False):
@@ -245,7 +246,7 @@ class ClusterInvitation(TypedDict):
 
 
 ListClusterInvitationsResponse = list[ClusterInvitation]
-"""Garage Lite: the response of ListClusterInvitations."""
+"""Garage Lite: this node's open invitations, ordered by expiration."""
 
 
 class ClusterInvitationId(TypedDict):
@@ -256,7 +257,7 @@ class ClusterInvitationId(TypedDict):
 
 
 RevokeClusterInvitationResponse = ClusterInvitation
-"""Garage Lite: the response of RevokeClusterInvitation."""
+"""Garage Lite: the invitation that was revoked."""
 
 
 class ClusterNodeId(TypedDict):

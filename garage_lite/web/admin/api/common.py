@@ -1,6 +1,6 @@
 """The types and annotations that the other modules of this package share."""
 
-from typing import Annotated, Final, Generic, Literal, NotRequired, TypedDict, TypeVar
+from typing import Annotated, Final, Generic, NotRequired, TypedDict, TypeVar
 
 T = TypeVar("T")
 
@@ -44,8 +44,8 @@ class MultiResponse(TypedDict, Generic[T]):
     """Error messages, by node ID"""
 
 
-class ErrorResponse(TypedDict):
-    """The reason why a request was rejected or failed."""
+class ErrorDescription(TypedDict):
+    """An error's code and message."""
 
     code: str
     """Error code, such as InvalidRequest or NoSuchBucket"""
@@ -55,10 +55,17 @@ class ErrorResponse(TypedDict):
     """Identifies the message for translation, whatever its wording"""
     values: NotRequired[dict[str, object]]
     """The values in the message, by name"""
+    cause: NotRequired[
+        Annotated[str, Schema(enum=["nodes_offline", "account_quota", "storage_limit"])]
+    ]
+    """Garage Lite: present if too few nodes are online, or a storage limit or an account's quota is
+    reached"""
+
+
+class ErrorResponse(ErrorDescription):
+    """The reason why a request was rejected or failed."""
+
     region: str
     """S3 region of the cluster"""
     path: str
     """Request path"""
-    cause: NotRequired[Literal["nodes_offline", "account_quota", "storage_limit"]]
-    """Garage Lite: present if too few nodes are online, or a storage limit or an account's quota is
-    reached"""

@@ -21,8 +21,8 @@ class ConditionDetail(TypedDict, total=False):
     """How far the clock is ahead, in seconds"""
     count: Count
     """Number of affected items"""
-    version: Count
-    """Layout version"""
+    version: Count | str
+    """Layout version, or the software version of an update"""
     loss: str
     """Kind of the unaccepted loss that the problem reports"""
     objects: list[str]
@@ -30,15 +30,47 @@ class ConditionDetail(TypedDict, total=False):
     objectCount: Count
     """Number of objects that are known to be affected"""
     since: Count
-    """Time at which the loss was noticed, in Unix milliseconds"""
+    """Time at which the problem was noticed, in Unix milliseconds"""
     at: Count
-    """Time of the recovery, in Unix milliseconds"""
+    """Time of a one-time event, such as a recovery, in Unix milliseconds"""
     keptBytes: Count
     """Size of the blocks that accepting the loss releases"""
     keepsBlocks: bool
     """Whether blocks are kept for an unaccepted loss"""
     refusesWrites: bool
     """Whether the node refuses writes because of the problem"""
+    freeingMinutes: Count
+    """Minutes until the space of deleted data is free"""
+    disk: str
+    """ID of the disk"""
+    role: str
+    """What the disk is used for: `metadata`, `data` or `backup`"""
+    state: str
+    """State of the disk"""
+    smart: str
+    """Signs of failure in the disk's SMART data, or an empty string"""
+    outcome: str
+    """How the emptying of a disk ended"""
+    destination: str
+    """Address of the backup"""
+    because: str
+    """Why a backup is overdue"""
+    backup: str
+    """Address of the backup from which data was recovered"""
+    certificate: str
+    """The certificate that could not be obtained or renewed"""
+    targets: str
+    """Names of the mirrors or notification targets that are behind"""
+    id: str
+    """ID of the missing cluster key"""
+    wentBack: bool
+    """Whether the clock is behind the node's own data"""
+    isBack: bool
+    """For an outage that has ended: whether the node came back or was removed"""
+    isRetired: bool
+    """Whether the problem ended because the disk is no longer used"""
+    turnedOff: bool
+    """Whether the problem ended because the backup schedule was removed"""
 
 
 class ClusterEvent(TypedDict):
@@ -57,7 +89,7 @@ class ClusterEvent(TypedDict):
 
 
 ListClusterEventsResponse = list[ClusterEvent]
-"""Garage Lite: the response of ListClusterEvents."""
+"""Garage Lite: the events of all nodes, newest first."""
 
 
 class GetClusterHealthResponse(TypedDict):
@@ -185,7 +217,7 @@ class ListClusterTroublesResponse(TypedDict):
 
 
 class NamedNode(TypedDict):
-    """A node with its display name."""
+    """Garage Lite: a node with its display name."""
 
     id: str
     """The id of the node."""
@@ -194,7 +226,7 @@ class NamedNode(TypedDict):
 
 
 class PreviewLostNodeRemovalResponse(TypedDict):
-    """What remains without the offline nodes."""
+    """Garage Lite: what remains without the offline nodes."""
 
     verdict: Literal["safe", "recent_writes", "unsure", "no_copy"]
     """Whether the running nodes have every acknowledged write."""
@@ -211,7 +243,7 @@ class PreviewLostNodeRemovalResponse(TypedDict):
 
 
 class RemoveLostNodesRequest(TypedDict):
-    """The nodes to remove, and the accepted risk."""
+    """Garage Lite: the nodes to remove, and the accepted risk."""
 
     nodes: list[str]
     """The ids of all offline nodes."""
@@ -278,12 +310,12 @@ class NodeLoss(TypedDict):
 
 
 class LocalListLossesResponse(TypedDict):
-    """The response of one node to ListLosses."""
+    """Garage Lite: a node's losses, and what it keeps for them."""
 
     name: str
     """Display name of the node"""
     losses: list[NodeLoss]
-    """Unaccepted losses"""
+    """Unaccepted losses, or those that AcceptLosses has accepted"""
     keptBlocks: Count | None
     """Number of blocks without a reference, once counted"""
     keptBytes: Count | None
@@ -297,26 +329,11 @@ class LocalListLossesResponse(TypedDict):
 
 
 class LocalAcceptLossesRequest(TypedDict, total=False):
-    """The losses to accept."""
+    """Garage Lite: the losses to accept."""
 
     kinds: list[str]
     """Kinds of losses; all if empty or absent"""
 
 
-class LocalAcceptLossesResponse(TypedDict):
-    """The response of one node to AcceptLosses."""
-
-    name: str
-    """Display name of the node"""
-    losses: list[NodeLoss]
-    """The losses that were accepted"""
-    keptBlocks: Count | None
-    """Number of blocks without a reference, once counted"""
-    keptBytes: Count | None
-    """Size of those blocks"""
-    recovering: bool
-    """Whether other nodes may still restore lost metadata"""
-    metadataDamaged: bool
-    """Whether metadata is unreadable until it is repaired"""
-    saved: bool
-    """Whether the record of losses is up to date on disk"""
+LocalAcceptLossesResponse = LocalListLossesResponse
+"""Garage Lite: the losses that a node has accepted."""

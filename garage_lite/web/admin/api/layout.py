@@ -2,6 +2,7 @@
 
 from typing import Literal, NotRequired, TypedDict
 
+from garage_lite.web.admin.api.cluster import NodeAssignedRole
 from garage_lite.web.admin.api.common import Count
 
 
@@ -12,17 +13,11 @@ class GetClusterLayoutParameters(TypedDict, total=False):
     """Garage Lite: include the layout's fault tolerance, and warnings about its zone names"""
 
 
-class LayoutNodeRole(TypedDict):
+class LayoutNodeRole(NodeAssignedRole):
     """The role of a node in the layout."""
 
     id: str
     """Node ID"""
-    zone: str
-    """Zone name"""
-    tags: list[str]
-    """Node tags"""
-    capacity: NotRequired[Count | None]
-    """Storage capacity in bytes; null for a gateway"""
     storedPartitions: NotRequired[Count | None]
     """Number of partitions stored on the node"""
     usableCapacity: NotRequired[Count | None]
@@ -177,7 +172,7 @@ class UpdateClusterLayoutRequest(TypedDict, total=False):
 
 
 UpdateClusterLayoutResponse = GetClusterLayoutResponse
-"""The response of UpdateClusterLayout."""
+"""The layout, with the changes that are now staged."""
 
 
 class PreviewClusterLayoutChangesParameters(TypedDict, total=False):
@@ -299,4 +294,4 @@ class ClusterLayoutSkipDeadNodesResponse(TypedDict):
 
 
 RevertClusterLayoutResponse = GetClusterLayoutResponse
-"""The response of RevertClusterLayout."""
+"""The layout, without staged changes."""

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.cluster import FreeSpaceResp, NodeAssignedRole, StorageLimit
+from garage_lite.web.admin.api.cluster import NodeAssignedRole, NodeSpace, StorageLimit
 from garage_lite.web.admin.api.common import Count, Schema
 
 
@@ -22,7 +22,7 @@ class BlockError(TypedDict):
 
 
 LocalListBlockErrorsResponse = list[BlockError]
-"""The response of one node to ListBlockErrors."""
+"""The blocks that fail to resync on a node."""
 
 
 class LocalRetryBlockResyncRequest(TypedDict, total=False):
@@ -135,7 +135,7 @@ class ConnectionParameters(TypedDict):
     """URL of the K2V API"""
 
 
-class LocalGetNodeInfoResponse(TypedDict):
+class LocalGetNodeInfoResponse(NodeSpace):
     """Information about a node."""
 
     nodeId: str
@@ -160,23 +160,17 @@ class LocalGetNodeInfoResponse(TypedDict):
     """Whether the node only holds data of older layout versions"""
     connectionParameters: ConnectionParameters
     """Connection settings for clients"""
-    dataPartition: NotRequired[FreeSpaceResp | None]
-    """Space on the data disks"""
-    metadataPartition: NotRequired[FreeSpaceResp | None]
-    """Space on the metadata disk"""
-    storageLimit: NotRequired[StorageLimit]
-    """Garage Lite: the node's storage limit, if it has one"""
 
 
 class LocalSetNodeStorageLimitRequest(TypedDict, total=False):
-    """A new storage limit."""
+    """Garage Lite: a new storage limit."""
 
     limit: Annotated[Count, Schema(minimum=2000000)] | None
     """Storage limit in bytes, or null for no limit"""
 
 
 class LocalSetNodeStorageLimitResponse(TypedDict, total=False):
-    """The response of one node to SetNodeStorageLimit."""
+    """Garage Lite: the storage limit that is now in effect."""
 
     storageLimit: StorageLimit
     """Garage Lite: the node's storage limit, if it has one"""
@@ -327,7 +321,7 @@ class WorkerInfoResp(TypedDict):
 
 
 LocalListWorkersResponse = list[WorkerInfoResp]
-"""The response of one node to ListWorkers."""
+"""The workers of a node."""
 
 
 class LocalGetWorkerInfoRequest(TypedDict):
@@ -338,7 +332,7 @@ class LocalGetWorkerInfoRequest(TypedDict):
 
 
 LocalGetWorkerInfoResponse = WorkerInfoResp
-"""The response of one node to GetWorkerInfo."""
+"""The requested worker."""
 
 
 class LocalGetWorkerVariableRequest(TypedDict, total=False):
@@ -349,7 +343,7 @@ class LocalGetWorkerVariableRequest(TypedDict, total=False):
 
 
 LocalGetWorkerVariableResponse = dict[str, str]
-"""The response of one node to GetWorkerVariable."""
+"""The values of worker variables, by name."""
 
 
 class LocalSetWorkerVariableRequest(TypedDict):
@@ -362,17 +356,17 @@ class LocalSetWorkerVariableRequest(TypedDict):
 
 
 LocalSetWorkerVariableResponse = LocalSetWorkerVariableRequest
-"""The response of one node to SetWorkerVariable."""
+"""The variable that was set."""
 
 
 class LocalCompactMetadataResponse(TypedDict):
-    """Garage Lite: the response of one node to CompactMetadata."""
+    """Garage Lite: the result of a compaction."""
 
     bytesBefore: Count
-    """NODESC"""
+    """Size of the metadata before the compaction, in bytes"""
     bytesAfter: Count
-    """NODESC"""
+    """Size of the metadata after the compaction, in bytes"""
     walBytes: Count
-    """NODESC"""
+    """The part of `bytesAfter` that is write-ahead log"""
     snapshotBytes: Count
-    """NODESC"""
+    """Bytes that snapshots keep in addition"""

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import re
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.text.normalize import trim
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import changes, reads
 from garage_lite.web.site.host import ascii_name
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import PublicAddresses, SetPublicEndpointRequest
 
 PROXY_SETTING: Final = "public-endpoint"
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -30,22 +33,21 @@ def public_site_url(context: AdminContext, alias: str) -> str | None:
     return None if context.domain is None else context.domain.site_url(alias)
 
 
-@untyped_reads("GetPublicAddresses", refresh=False)
-async def get_addresses(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetPublicAddresses, refresh=False)
+async def get_addresses(context: AdminContext, request: None) -> PublicAddresses:
     return _addresses_json(context)
 
 
-@untyped_changes("SetPublicEndpoint", password=False, refresh=False)
-async def set_endpoint(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetPublicEndpoint, password=False, refresh=False)
+async def set_endpoint(context: AdminContext, request: SetPublicEndpointRequest) -> PublicAddresses:
     """Set the S3 address of the owner's proxy for the whole cluster. An empty URL removes it."""
-    text = trim(fields.text("url"))
-    fields.end()
+    text = trim(request["url"])
     url = parse_endpoint(text) if text else None
     await context.settings.set(PROXY_SETTING, url)
     return _addresses_json(context)
 
 
-def _addresses_json(context: AdminContext) -> dict[str, Any]:
+def _addresses_json(context: AdminContext) -> PublicAddresses:
     return {
         "s3Url": public_s3_url(context),
         "configuredUrl": context.facts.s3_endpoint,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.refcount import Reference, block_refs_prefix, references
 from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, ObjectLocked
@@ -16,10 +16,23 @@ from garage_lite.core.store.objects.delete import DeleteKey, delete_many
 from garage_lite.core.store.objects.lock.changes import check_removable
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.resync import failed_entries
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import parse_id
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.node import (
+        BlockError,
+        BlockVersion,
+        LocalGetBlockInfoRequest,
+        LocalGetBlockInfoResponse,
+        LocalListBlockErrorsResponse,
+        LocalPurgeBlocksResponse,
+        LocalRetryBlockResyncRequest,
+        LocalRetryBlockResyncResponse,
+    )
 
 _RETRIES_MAX: Final = 10_000
 """Maximum number of blocks in one RetryBlockResync request."""
@@ -32,10 +45,10 @@ _REFERENCES_MAX: Final = 10_000
 """Maximum number of references to one block that are resolved at once."""
 
 
-@untyped_reads("ListBlockErrors", "node", refresh=False)
-async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListBlockErrors, refresh=False)
+async def list_block_errors(context: AdminContext, request: None) -> LocalListBlockErrorsResponse:
     now_us = context.clock.now_us()
-    shown = []
+    shown: list[BlockError] = []
     for block, entry in (await failed_entries(context.blocks))[:_ERRORS_MAX]:
         shown.append(
             {
@@ -50,11 +63,12 @@ async def list_block_errors(context: AdminContext, fields: AdminFields) -> Any:
     return shown
 
 
-@untyped_changes("RetryBlockResync", "node", password=False, refresh=False)
-async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RetryBlockResync, password=False, refresh=False)
+async def retry_block_resync(
+    context: AdminContext, request: LocalRetryBlockResyncRequest
+) -> LocalRetryBlockResyncResponse:
     """Resync blocks now, as if they had never failed."""
-    every, named = fields.flag("all"), fields.texts("blockHashes")
-    fields.end()
+    every, named = bool(request.get("all")), request.get("blockHashes") or []
     if every == bool(named):
         raise Malformed('Either {"all": true} or blockHashes must be provided')
     if len(named) > _RETRIES_MAX:
@@ -69,10 +83,11 @@ async def retry_block_resync(context: AdminContext, fields: AdminFields) -> Any:
     return {"count": len(blocks)}
 
 
-@untyped_reads("GetBlockInfo", "node", post=Body.MEMBER)
-async def get_block_info(context: AdminContext, fields: AdminFields) -> Any:
-    text = fields.text("blockHash")
-    fields.end()
+@reads(ops.GetBlockInfo, post=Body.MEMBER)
+async def get_block_info(
+    context: AdminContext, request: LocalGetBlockInfoRequest
+) -> LocalGetBlockInfoResponse:
+    text = request["blockHash"]
     block = await (_block if len(text) == 2 * BLOCK_HASH_BYTES else _by_prefix)(context, text)
     users = await _users(context, block)
     return {
@@ -82,18 +97,19 @@ async def get_block_info(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("PurgeBlocks", "node", password=True, list_member="blockHashes")
-async def purge_blocks(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.PurgeBlocks, password=True)
+async def purge_blocks(context: AdminContext, request: list[str]) -> LocalPurgeBlocksResponse:
     """Delete every version and upload that references one of the given lost blocks."""
-    named = fields.texts("blockHashes")
-    fields.end()
-    if len(named) > _PURGED_MAX:
+    if len(request) > _PURGED_MAX:
         raise bad_request(f"At most {_PURGED_MAX} blocks can be purged at once")
-    blocks = [await _block(context, text) for text in named]
-    counts = dict.fromkeys(
-        ("blocksPurged", "blockRefsPurged", "versionsDeleted", "objectsDeleted", "uploadsDeleted"),
-        0,
-    )
+    blocks = [await _block(context, text) for text in request]
+    counts: LocalPurgeBlocksResponse = {
+        "blocksPurged": 0,
+        "blockRefsPurged": 0,
+        "versionsDeleted": 0,
+        "objectsDeleted": 0,
+        "uploadsDeleted": 0,
+    }
     for block in blocks:
         await _refuse_locked(context, block)
     for block in blocks:
@@ -131,7 +147,7 @@ def _may_be_locked(context: AdminContext, one: BlockUser) -> bool:
 
 
 async def _purge(
-    context: AdminContext, block: BlockHash, one: BlockUser, counts: dict[str, int]
+    context: AdminContext, block: BlockHash, one: BlockUser, counts: LocalPurgeBlocksResponse
 ) -> None:
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
@@ -169,9 +185,9 @@ async def _references(context: AdminContext, block: BlockHash) -> list[Reference
     return references(await context.storage.tables.with_prefix(block_refs_prefix(block)))
 
 
-def _user_json(one: BlockUser) -> dict[str, Any]:
+def _user_json(one: BlockUser) -> BlockVersion:
     reference, user = one
-    shown: dict[str, Any] = {
+    shown: BlockVersion = {
         "versionId": reference.data.hex(),
         "refDeleted": reference.deleted,
         "versionDeleted": user is None or (isinstance(user, UploadUser) and not user.open),

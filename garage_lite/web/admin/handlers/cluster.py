@@ -3,34 +3,46 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.net.mesh.link_table import PeerView
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.layout import role_json
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_reads
+from garage_lite.web.admin.protocol.operation import reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import (
+        GetClusterStatusParameters,
+        GetClusterStatusResponse,
+        NodeReport,
+        NodeResp,
+        NodeSpace,
+    )
+    from garage_lite.web.admin.api.node import LocalSetNodeStorageLimitResponse
+
+Disk = Literal["dataPartition", "metadataPartition"]
 
 _NAME_CHARS_MAX: Final = 253
-_DETAILS: Final = frozenset(
-    [
-        "alarms",
-        "catchingUp",
-        "clockSkewMsec",
-        "drained",
-        "featureLevel",
-        "formerTags",
-        "layoutWaitsFor",
-        "relayed",
-        "resyncSecsLeft",
-        "roundTripMsec",
-    ]
+_DETAILS: Final = (
+    "alarms",
+    "catchingUp",
+    "clockSkewMsec",
+    "drained",
+    "featureLevel",
+    "formerTags",
+    "layoutWaitsFor",
+    "relayed",
+    "resyncSecsLeft",
+    "roundTripMsec",
 )
 """Fields that Garage does not report."""
+_DISKS: Final[tuple[Disk, ...]] = ("dataPartition", "metadataPartition")
+_RESYNC_NUMBERS: Final = ("resyncQueueLen", "resyncSecsLeft")
 STATUS_FACT: Final = "status"
 """The key under which a node sends the result of `status_for_peers` to its peers."""
 
@@ -120,33 +132,36 @@ def reports_no_space(context: AdminContext, node: NodeId) -> bool | None:
     return is_out if isinstance(is_out, bool) else None
 
 
-@untyped_reads("GetClusterStatus", "details", refresh=False, token=TokenCheck.CACHED)
-async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetClusterStatus, refresh=False, token=TokenCheck.CACHED)
+async def get_status(
+    context: AdminContext, request: GetClusterStatusParameters
+) -> GetClusterStatusResponse:
     """Return the status of all nodes.
 
     The response has only Garage's fields unless `details` is set, because clients generated from
     Garage's OpenAPI document may reject other fields.
     """
-    left_out = frozenset() if fields.query_flag("details") else _DETAILS
-    fields.end()
-    status = {
+    status: GetClusterStatusResponse = {
         "layoutVersion": context.layout.history.current.number,
         "featureLevel": context.features.level,
-        "nodes": [
-            {name: value for name, value in node.items() if name not in left_out}
-            for node in (await nodes_json(context)).values()
-        ],
+        "nodes": list((await nodes_json(context)).values()),
     }
-    return {name: value for name, value in status.items() if name not in left_out}
+    if not request.get("details"):
+        del status["featureLevel"]
+        for node in status["nodes"]:
+            for name in _DETAILS:
+                if name in node:
+                    del node[name]
+    return status
 
 
-async def nodes_json(context: AdminContext) -> dict[NodeId, dict[str, Any]]:
+async def nodes_json(context: AdminContext) -> dict[NodeId, NodeResp]:
     """Return the status of each known node."""
     partitions = await partitions_json(context)
     current = context.layout.history.current
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     nodes = {node: _node_json(context, node, current, peers.get(node)) for node in context.known}
-    nodes[context.facts.node] |= partitions
+    nodes[context.facts.node] = {**nodes[context.facts.node], **partitions}
     for node, obstacle in context.workers.dead_nodes.obstacles().items():
         nodes[node]["layoutWaitsFor"] = obstacle.value
     return nodes
@@ -160,9 +175,9 @@ def peer_alarms(context: AdminContext) -> list[str]:
 
 def _node_json(
     context: AdminContext, node: NodeId, current: LayoutVersion, peer: PeerView | None
-) -> dict[str, Any]:
+) -> NodeResp:
     role = current.roles.get(node)
-    shown: dict[str, Any] = {
+    shown: NodeResp = {
         "id": node.hex(),
         "garageVersion": None,
         "addr": None,
@@ -174,6 +189,7 @@ def _node_json(
         "catchingUp": is_catching_up(context, node),
         "featureLevel": context.features.level_of(node),
     }
+    empty: bool | None = None
     if node == context.facts.node:
         shown |= {
             "garageVersion": context.facts.version,
@@ -184,10 +200,9 @@ def _node_json(
             "alarms": peer_alarms(context),
         }
         empty = context.workers.drain.empty
-    else:
-        reported = {} if peer is None else peer_json(peer)
-        empty = reported.pop("empty", None)
-        shown |= reported
+    elif peer is not None:
+        shown = {**shown, **peer_json(peer)}
+        empty = _reports_empty(peer)
     history = context.layout.history
     for version in () if role else (*history.retired, *history.active):
         if node in version.roles:
@@ -213,20 +228,21 @@ async def status_for_peers(context: AdminContext) -> dict[str, Any]:
     }
 
 
-def peer_json(peer: PeerView) -> dict[str, Any]:
+def peer_json(peer: PeerView) -> NodeReport:
     """Return the status of a peer.
 
     In addition to Garage's fields, it has the round-trip time, the clock skew and whether the
     connection is relayed. Values that the peer reports about itself are included only if they have
     the expected types.
     """
-    shown: dict[str, Any] = {}
+    shown: NodeReport = {}
     if peer.address is not None:
         shown["addr"] = str(peer.address)
     match peer.facts.get(STATUS_FACT):
         case {"hostname": str(hostname), "garageVersion": str(version), **more}:
             shown |= {"hostname": hostname[:_NAME_CHARS_MAX], "garageVersion": version[:64]}
-            shown |= _reported_numbers(more) if peer.is_up else {}
+            if peer.is_up:
+                shown |= _reported_numbers(more)
     if not peer.is_up:
         seen = peer.seen_seconds_ago
         return shown | {"lastSeenSecsAgo": None if seen is None else int(seen)}
@@ -238,23 +254,28 @@ def peer_json(peer: PeerView) -> dict[str, Any]:
     return shown
 
 
-def _reported_numbers(reported: dict[Any, Any]) -> dict[str, Any]:
-    shown: dict[str, Any] = {}
-    for name in ("dataPartition", "metadataPartition"):
-        match reported.get(name):
+def _reported_numbers(reported: dict[object, object]) -> NodeReport:
+    shown: NodeReport = {}
+    for disk in _DISKS:
+        match reported.get(disk):
             case {"available": int(available), "total": int(total)}:
-                shown[name] = {"available": available, "total": total}
-    for name in ("resyncQueueLen", "resyncSecsLeft"):
+                shown[disk] = {"available": available, "total": total}
+    for name in _RESYNC_NUMBERS:
         match reported.get(name):
             case int(number):
                 shown[name] = number
     match reported.get("storageLimit"):
         case {"limit": int(limit), "used": int(used), "counted": bool(counted)}:
             shown["storageLimit"] = {"limit": limit, "used": used, "counted": counted}
-    match reported.get("empty"):
-        case bool(empty):
-            shown["empty"] = empty
     return shown
+
+
+def _reports_empty(peer: PeerView) -> bool | None:
+    """Return whether a peer holds no blocks, or None if it is down or does not tell."""
+    match peer.facts.get(STATUS_FACT):
+        case {"empty": bool(empty)} if peer.is_up:
+            return empty
+    return None
 
 
 def draining(context: AdminContext, node: NodeId) -> bool:
@@ -284,7 +305,7 @@ def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
     return reported_status(context, node).get("empty") is not True
 
 
-def storage_limit_json(context: AdminContext) -> dict[str, Any]:
+def storage_limit_json(context: AdminContext) -> LocalSetNodeStorageLimitResponse:
     """Return the member `storageLimit`, or nothing if this node has no limit."""
     space = context.blocks.files.space
     if space.limit is None:
@@ -293,12 +314,13 @@ def storage_limit_json(context: AdminContext) -> dict[str, Any]:
     return {"storageLimit": {"limit": space.limit, "used": space.used_bytes, "counted": counted}}
 
 
-async def partitions_json(context: AdminContext) -> dict[str, Any]:
+async def partitions_json(context: AdminContext) -> NodeSpace:
     """Return the space that this node can use. A disk that does not respond is omitted."""
-    disks = zip(("dataPartition", "metadataPartition"), await context.spaces(), strict=True)
-    spaces = {name: context.within_limit(disk) for name, disk in disks}
-    return storage_limit_json(context) | {
-        name: {"available": space.available, "total": space.total}
-        for name, space in spaces.items()
-        if space is not None
-    }
+    disks = await context.spaces()
+    shown: NodeSpace = {}
+    if limit := storage_limit_json(context).get("storageLimit"):
+        shown["storageLimit"] = limit
+    for name, disk in zip(_DISKS, disks, strict=True):
+        if (space := context.within_limit(disk)) is not None:
+            shown[name] = {"available": space.available, "total": space.total}
+    return shown

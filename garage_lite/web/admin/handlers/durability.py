@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from garage_lite.core.health import file_systems
 from garage_lite.core.layout.durability import durability
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
 from garage_lite.core.quorum import Consistency
 from garage_lite.web.i18n import translate
 
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import FileSystemWarning
+    from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
 
-def durability_json(version: LayoutVersion, mode: Consistency) -> dict[str, Any]:
+
+def durability_json(version: LayoutVersion, mode: Consistency) -> LayoutDurability:
     found = durability(version, mode)
     return {
         "survival": found.survival.value,
@@ -23,7 +28,7 @@ def durability_json(version: LayoutVersion, mode: Consistency) -> dict[str, Any]
     }
 
 
-def durability_text(language: str, found: Mapping[str, Any]) -> str:
+def durability_text(language: str, found: LayoutDurability) -> str:
     """Describe a result of `durability_json`, as web/console/static/cluster.js does."""
     text = translate(language, f"survives.{found['survival']}", **found)
     if found["mayLoseRecentWrites"]:
@@ -31,16 +36,16 @@ def durability_text(language: str, found: Mapping[str, Any]) -> str:
     return text
 
 
-def zone_warnings(version: LayoutVersion) -> list[dict[str, str]]:
+def zone_warnings(version: LayoutVersion) -> list[ZoneWarning]:
     return zone_warnings_of({node.hex(): role.zone for node, role in version.roles.items()})
 
 
-def zone_warnings_of(zones: Mapping[str, str]) -> list[dict[str, str]]:
+def zone_warnings_of(zones: Mapping[str, str]) -> list[ZoneWarning]:
     """Return the values of the text `zones.variants` for each place that has several spellings.
 
     `zones` maps the hex id of each node to its zone.
     """
-    found = []
+    found: list[ZoneWarning] = []
     for names in spelling_variants(zones.values()):
         nodes = " ".join(sorted(node[:16] for node, zone in zones.items() if zone in names[1:]))
         # An option's value that starts with a hyphen must be attached to the option.
@@ -54,11 +59,16 @@ def zone_warnings_of(zones: Mapping[str, str]) -> list[dict[str, str]]:
     return found
 
 
+def file_system_json(warning: file_systems.FileSystemWarning) -> FileSystemWarning:
+    paths, risk = list(warning.paths), warning.risk.value
+    return {"paths": paths, "fileSystem": warning.file_system, "risk": risk}
+
+
 def file_system_text(warning: Mapping[str, Any]) -> str:
     """Describe a warning of core/health/file_systems.py, given as JSON."""
     paths, name = ", ".join(warning["paths"]), warning["fileSystem"]
     return translate("en", f"file_system.{warning['risk']}", paths=paths, fileSystem=name)
 
 
-def zone_warning_text(warning: Mapping[str, str], language: str = "en") -> str:
+def zone_warning_text(warning: ZoneWarning, language: str = "en") -> str:
     return translate(language, "zones.variants", **warning)

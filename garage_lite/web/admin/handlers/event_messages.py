@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from garage_lite.core.health.conditions import HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.i18n import translate
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import ClusterEvent, ConditionDetail
 
 _TEST: Final = "alert.test"
 
@@ -16,7 +20,7 @@ class AlertMessage(NamedTuple):
     cluster: str
     """The cluster's display name, or ""."""
     text: str
-    event: dict[str, Any]
+    event: Mapping[str, object]
     sentence: str
     """The beginning of `text`."""
 
@@ -36,14 +40,22 @@ class AlertMessage(NamedTuple):
         return f"[{self.cluster or 'Garage Lite'}]"
 
 
-def event_json(event: HealthEvent) -> dict[str, Any]:
+def detail_json(condition: HealthCondition) -> ConditionDetail:
+    """Return a condition's detail with the API's type. The core keeps it as stored JSON, which may
+    come from another node or release."""
+    stored: Any = condition.detail
+    detail: ConditionDetail = stored
+    return detail
+
+
+def event_json(event: HealthEvent) -> ClusterEvent:
     about = event.about
     return {
         "at": format_date(event.at_ms),
         "turn": event.turn.value,
         "kind": about.kind.value,
         "node": about.node,
-        "detail": about.detail,
+        "detail": detail_json(about),
     }
 
 
@@ -54,7 +66,7 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     if event.turn is not Transition.ENDED:
         lines += ["", translate(language, f"alert.{event.about.topic}.safe")]
         if "objects" in event.about.detail:
-            lines += filter(None, [objects_text(event.about.detail, language)])
+            lines += filter(None, [objects_text(detail_json(event.about), language)])
             lines.append(translate(language, "loss.see_troubles"))
     return AlertMessage(cluster, "\n".join(lines) + "\n", event_json(event), sentence)
 
@@ -65,7 +77,7 @@ def sentence_of(event: HealthEvent, language: str) -> str:
     return translate(language, f"alert.{event.about.topic}.{what}", **_values(event))
 
 
-def objects_text(detail: Mapping[str, Any], language: str) -> str:
+def objects_text(detail: ConditionDetail, language: str) -> str:
     """Name the objects in the detail of a loss, in one line, or return "" if none is known."""
     names = [_one_line(name) for name in detail.get("objects", ())]
     if not names:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
@@ -14,10 +14,11 @@ from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
 from garage_lite.core.health.notices import Notice
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
 from garage_lite.web.admin.handlers.event_log import EventLog
-from garage_lite.web.admin.handlers.event_messages import event_json
+from garage_lite.web.admin.handlers.event_messages import detail_json, event_json
 from garage_lite.web.admin.handlers.health_probes import display_name, safety, situation
 from garage_lite.web.admin.handlers.health_reports import (
     backlog_bytes,
@@ -26,15 +27,29 @@ from garage_lite.web.admin.handlers.health_reports import (
 )
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import (
+        ClusterNotice,
+        ClusterSafety,
+        ClusterTrouble,
+        GetClusterHealthResponse,
+        ListClusterEventsResponse,
+        ListClusterTroublesResponse,
+        PreviewLostNodeRemovalResponse,
+        RemoveLostNodesRequest,
+        TroubleAction,
+        TroubleCall,
+    )
 
 EVENTS_SHOWN_MAX: Final = 500
 _PROBE_US: Final = 1_000_000
 
 
-@untyped_reads("ListClusterEvents", refresh=False)
-async def list_events(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListClusterEvents, refresh=False)
+async def list_events(context: AdminContext, request: None) -> ListClusterEventsResponse:
     """List the events of all nodes, newest first."""
     me = context.facts.node
     found = EventLog(context.settings, me.hex()).events()
@@ -53,11 +68,12 @@ async def has_fault(context: AdminContext) -> bool:
     scripts wait for "healthy". No request is sent to other nodes.
     """
     state = await cluster_state(context, ask_peers=False)
+    own = state.reports.get(context.facts.node.hex())
     storing = context.up.intersection(context.layout.history.storage_nodes())
     return (
         any(problem.is_fault for problem, _ in state.problems)
         or any(reports_no_space(context, node) for node in storing)
-        or bool(state.reports.get(context.facts.node.hex(), {}).get("fetching"))
+        or (own is not None and own["fetching"])
     )
 
 
@@ -85,8 +101,8 @@ class FaultProbe:
             return True
 
 
-@untyped_reads("GetClusterHealth", refresh=False, token=TokenCheck.CACHED)
-async def get_health(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetClusterHealth, refresh=False, token=TokenCheck.CACHED)
+async def get_health(context: AdminContext, request: None) -> GetClusterHealthResponse:
     """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
     is_degraded = await has_fault(context)
     found = health(context)
@@ -102,8 +118,8 @@ async def get_health(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_reads("ListClusterTroubles", refresh=False)
-async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListClusterTroubles, refresh=False)
+async def list_problems(context: AdminContext, request: None) -> ListClusterTroublesResponse:
     """List the current problems of all nodes with their remedies, and the notices."""
     state = await cluster_state(context, ask_peers=True)
     unsure = {
@@ -132,26 +148,30 @@ async def list_problems(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_reads("PreviewLostNodeRemoval", refresh=False)
-async def preview_lost_node_removal(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.PreviewLostNodeRemoval, refresh=False)
+async def preview_lost_node_removal(
+    context: AdminContext, request: None
+) -> PreviewLostNodeRemovalResponse:
     from garage_lite.web.admin.handlers.lost_nodes import preview
 
     return await preview(context)
 
 
-@untyped_changes("RemoveLostNodes", password=True, refresh=False)
-async def remove_lost_nodes(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RemoveLostNodes, password=True, refresh=False)
+async def remove_lost_nodes(context: AdminContext, request: RemoveLostNodesRequest) -> None:
     from garage_lite.web.admin.handlers.lost_nodes import remove
 
-    await remove(context, fields)
+    await remove(context, request)
 
 
-def _notice_json(notice: Notice) -> dict[str, Any]:
-    size = {"megabytes": notice.megabytes} if notice.megabytes else {}
-    return {"kind": notice.kind.value, "names": list(notice.names), **size}
+def _notice_json(notice: Notice) -> ClusterNotice:
+    shown: ClusterNotice = {"kind": notice.kind.value, "names": list(notice.names)}
+    if notice.megabytes:
+        shown["megabytes"] = notice.megabytes
+    return shown
 
 
-def _safety_json(found: Safety) -> dict[str, Any]:
+def _safety_json(found: Safety) -> ClusterSafety:
     return {
         "copies": found.copies,
         "leastCopies": found.least,
@@ -160,18 +180,18 @@ def _safety_json(found: Safety) -> dict[str, Any]:
     }
 
 
-def _problem_json(problem: Problem) -> dict[str, Any]:
+def _problem_json(problem: Problem) -> ClusterTrouble:
     about = problem.condition
     return {
         "kind": about.kind.value,
         "node": about.node,
-        "detail": about.detail,
+        "detail": detail_json(about),
         "since": format_date(problem.since_ms),
         "actions": [_action_json(action) for action in problem.actions],
     }
 
 
-def _action_json(action: RemedyAction) -> dict[str, Any]:
+def _action_json(action: RemedyAction) -> TroubleAction:
     name, _, by = action.name.partition(":")
     return {
         "name": name,
@@ -183,7 +203,7 @@ def _action_json(action: RemedyAction) -> dict[str, Any]:
     }
 
 
-def _call_json(call: AdminCall) -> dict[str, Any]:
+def _call_json(call: AdminCall) -> TroubleCall:
     """Convert a call to the form of an HTTP request to the Admin API."""
     parameters = dict(call.parameters)
     query = {name: parameters.pop(name) for name in ("node",) if name in parameters}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.health.conditions import (
     DISK_KINDS,
@@ -22,9 +22,10 @@ from garage_lite.core.health.conditions import (
 )
 from garage_lite.core.health.disks import Cause
 from garage_lite.core.health.events import HealthEvent, still_open
-from garage_lite.core.health.file_systems import FileSystemWarning, Risk
+from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.fan_out import on_nodes
 from garage_lite.web.admin.handlers.cluster import (
     is_catching_up,
@@ -33,11 +34,15 @@ from garage_lite.web.admin.handlers.cluster import (
     reports_no_space,
     still_holds_blocks,
 )
+from garage_lite.web.admin.handlers.durability import file_system_json
 from garage_lite.web.admin.handlers.event_log import EventLog
+from garage_lite.web.admin.handlers.event_messages import detail_json
 from garage_lite.web.admin.handlers.health_probes import display_name, observe
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_reads
+from garage_lite.web.admin.protocol.operation import reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import FileSystemWarning, LocalGetNodeHealthResponse
 
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""
@@ -50,12 +55,13 @@ class ClusterState(NamedTuple):
     problems: list[tuple[HealthCondition, int]]
     """The ongoing conditions, each with the time in milliseconds at which it began."""
     notices: list[Notice]
-    reports: Mapping[str, Mapping[str, Any]]
-    """The response of each node that reported, by hex id."""
+    reports: Mapping[str, LocalGetNodeHealthResponse]
+    """The response of each node that reported, by hex id. A peer may run another release, so
+    readers do not rely on a field being present."""
 
 
-@untyped_reads("GetNodeHealth", "node", refresh=False, peer_seconds=REPORT_SECONDS)
-async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetNodeHealth, refresh=False, peer_seconds=REPORT_SECONDS)
+async def get_node_health(context: AdminContext, request: None) -> LocalGetNodeHealthResponse:
     """Return what this node knows about its own disks, blocks and clock."""
     seen = await observe(context)
     return _report(context, seen, conditions(seen, _open_events(context)))
@@ -63,10 +69,10 @@ async def get_node_health(context: AdminContext, fields: AdminFields) -> Any:
 
 def _report(
     context: AdminContext, seen: Observations, found: list[HealthCondition]
-) -> dict[str, Any]:
+) -> LocalGetNodeHealthResponse:
     return {
         "troubles": [
-            {"kind": each.kind.value, "detail": each.detail}
+            {"kind": each.kind.value, "detail": detail_json(each)}
             for each in found
             if each.node == seen.me and each.kind not in MOMENTARY
         ],
@@ -79,26 +85,35 @@ def _report(
         "alarms": peer_alarms(context),
         "compactionError": seen.compaction_error,
         "resyncQueueLen": context.workers.resync.length,
-        "fileSystemWarnings": [each.as_json() for each in context.facts.file_system_warnings],
+        "fileSystemWarnings": [
+            file_system_json(each) for each in context.facts.file_system_warnings
+        ],
     }
 
 
-def backlog_bytes(report: Mapping[str, Any]) -> int:
+def backlog_bytes(report: LocalGetNodeHealthResponse) -> int:
     """Return what a node has yet to fetch of the blocks that were forwarded to it."""
     found = report.get("forwardBacklogBytes")
     return found if isinstance(found, int) else 0
 
 
-def file_system_warnings(context: AdminContext, state: ClusterState) -> list[dict[str, Any]]:
+def file_system_warnings(context: AdminContext, state: ClusterState) -> list[FileSystemWarning]:
     """Return the warnings in the nodes' reports, without the risks that a newer release adds."""
-    found = []
+    found: list[FileSystemWarning] = []
     for node, report in sorted(state.reports.items()):
         for each in report.get("fileSystemWarnings") or ():
             match each:
                 case {"paths": list(paths), "fileSystem": str(kind), "risk": str(r)} if r in _RISKS:
-                    warning = FileSystemWarning(tuple(map(str, paths)), kind, Risk(r))
                     name = display_name(context, NodeId(bytes.fromhex(node))) or node[:16]
-                    found.append({"node": node, "name": name, **warning.as_json()})
+                    found.append(
+                        {
+                            "node": node,
+                            "name": name,
+                            "paths": list(map(str, paths)),
+                            "fileSystem": kind,
+                            "risk": r,
+                        }
+                    )
     return found
 
 
@@ -112,13 +127,13 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     found = conditions(seen, opened, to_show=True)
     members = {node.id for node in seen.nodes}
 
-    async def own_report() -> Any:
+    async def own_report() -> LocalGetNodeHealthResponse:
         return _report(context, seen, found)
 
     asked = [node for node in context.up if node.hex() in members and ask_peers]
     targets = sorted({context.facts.node, *asked})
-    responses = await on_nodes(context, "GetNodeHealth", targets, own_report, {}, REPORT_SECONDS)
-    reports = {node: each for node, each in responses["success"].items() if isinstance(each, dict)}
+    responses = await on_nodes(context, ops.GetNodeHealth, targets, own_report, {}, REPORT_SECONDS)
+    reports = {node: each for node, each in responses["success"].items() if _is_object(each)}
     silent = {node for node, error in responses["error"].items() if "NoSuchEndpoint" not in error}
 
     present = {condition.key: condition for condition in found}
@@ -136,13 +151,17 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
         if condition.kind not in MOMENTARY
     ]
     progress = [
-        _progress(context, node, reports.get(node.hex(), {}), present, node.hex() in silent)
+        _progress(context, node, reports.get(node.hex()), present, node.hex() in silent)
         for node in context.known
         if node.hex() in members or still_holds_blocks(context, node)
     ]
     is_changing = len(context.layout.history.active) > 1
     pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
     return ClusterState(problems, pending, reports)
+
+
+def _is_object(response: object) -> bool:
+    return isinstance(response, dict)
 
 
 def _as_of_now(context: AdminContext, logged: HealthCondition) -> HealthCondition:
@@ -162,20 +181,20 @@ def _since_ms(condition: HealthCondition, begun: HealthEvent | None, now_ms: int
     return now_ms if begun is None else _since_ms(begun.about, None, begun.at_ms)
 
 
-def _reported_conditions(node: str, report: Mapping[str, Any]) -> list[HealthCondition]:
+def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[HealthCondition]:
     """Return the conditions in a report, without the kinds that only a newer release knows."""
     found = []
     for each in report.get("troubles") or ():
         match each:
             case {"kind": str(kind), "detail": dict(detail)} if kind in _KINDS:
-                found.append(HealthCondition(_KINDS[kind], node, detail))
+                found.append(HealthCondition(_KINDS[kind], node, dict(detail)))
     return found
 
 
 def _progress(
     context: AdminContext,
     node: NodeId,
-    report: Mapping[str, Any],
+    report: LocalGetNodeHealthResponse | None,
     present: Mapping[str, HealthCondition],
     is_silent: bool,
 ) -> NodeProgress:
@@ -183,7 +202,7 @@ def _progress(
     stores = node in history.current.storage_nodes
     stored = [node in version.storage_nodes for version in history.active if version.ready]
     has_given_up = HealthCondition(ConditionKind.BLOCKS_MISSING, node.hex()).key in present
-    is_fetching = bool(report.get("fetching")) and not has_given_up
+    is_fetching = bool(report and report.get("fetching")) and not has_given_up
     own = [each for each in present.values() if each.node == node.hex()]
     return NodeProgress(
         display_name(context, node) or node.hex()[:16],
@@ -192,12 +211,12 @@ def _progress(
         is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),
         is_copying=is_fetching or is_catching_up(context, node),
-        backlog_bytes=backlog_bytes(report),
-        is_checking=bool(report.get("checking") or report.get("comparing")),
+        backlog_bytes=backlog_bytes(report) if report else 0,
+        is_checking=bool(report and (report.get("checking") or report.get("comparing"))),
         is_silent=is_silent,
-        has_alarm=bool(report.get("alarms")),
-        has_stopped_compacting=bool(report.get("compactionError")),
-        is_emptying_disk=bool(report.get("emptying")),
+        has_alarm=bool(report and report.get("alarms")),
+        has_stopped_compacting=bool(report and report.get("compactionError")),
+        is_emptying_disk=bool(report and report.get("emptying")),
         refuses_blocks=any(each.kind in _STORAGE_KINDS and each.fails_writes for each in own),
         lacks_disk=any(each.kind in DISK_KINDS and each.loses_copies for each in own),
     )

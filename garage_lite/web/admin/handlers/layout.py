@@ -5,7 +5,7 @@ format.
 from __future__ import annotations
 
 import logging
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.cluster.layout.state import ZoneRedundancy
 from garage_lite.core.errors import NotAllowedHere
@@ -15,6 +15,7 @@ from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import (
     durability_json,
     zone_warning_text,
@@ -22,9 +23,34 @@ from garage_lite.web.admin.handlers.durability import (
     zone_warnings_of,
 )
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, parse_id
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.errors import Malformed, bad_request
+from garage_lite.web.admin.protocol.fields import parse_id
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import NodeAssignedRole
+    from garage_lite.web.admin.api.layout import (
+        ApplyClusterLayoutRequest,
+        ApplyClusterLayoutResponse,
+        ClusterLayoutSkipDeadNodesRequest,
+        ClusterLayoutSkipDeadNodesResponse,
+        ClusterLayoutVersion,
+        ComputationStat,
+        GetClusterLayoutHistoryResponse,
+        GetClusterLayoutParameters,
+        GetClusterLayoutResponse,
+        LayoutNodeRole,
+        LayoutParameters,
+        NodeRoleChangeRequest,
+        NodeRoleChangeResponse,
+        NodeUpdateTrackers,
+        PreviewClusterLayoutChangesParameters,
+        PreviewClusterLayoutChangesResponse,
+        RevertClusterLayoutResponse,
+        UpdateClusterLayoutRequest,
+        UpdateClusterLayoutResponse,
+        UpdateLayoutParameters,
+    )
 
 log = logging.getLogger(__name__)
 
@@ -122,32 +148,35 @@ def _percent(part: int, whole: int) -> str:
     return f"{100 * part / whole if whole else 0:.1f}"
 
 
-@untyped_reads("GetClusterLayout", "details", refresh=False)
-async def get_layout(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetClusterLayout, refresh=False)
+async def get_layout(
+    context: AdminContext, request: GetClusterLayoutParameters
+) -> GetClusterLayoutResponse:
     """Return the layout. Only with `details` does it have fields that Garage does not."""
-    details = fields.query_flag("details")
-    fields.end()
-    history = context.layout.history
-    return layout_json(history) | (_details(context, history) if details else {})
+    return _with_details(context, context.layout.history, request.get("details", False))
 
 
-def _details(context: AdminContext, history: LayoutHistory) -> dict[str, Any]:
-    return {
-        "durability": durability_json(history.current, context.layout.mode),
-        "zoneWarnings": zone_warnings(history.current),
-    }
+def _with_details(
+    context: AdminContext, history: LayoutHistory, details: bool
+) -> GetClusterLayoutResponse:
+    shown = layout_json(history)
+    if details:
+        shown["durability"] = durability_json(history.current, context.layout.mode)
+        shown["zoneWarnings"] = zone_warnings(history.current)
+    return shown
 
 
-def _computation_json(history: LayoutHistory, found: Statistics) -> dict[str, Any]:
+def _computation_report(history: LayoutHistory, found: Statistics) -> list[str]:
     warnings = [f"WARNING: {zone_warning_text(each)}" for each in zone_warnings(history.current)]
-    message = [*message_lines(found, history.current.copies), *warnings]
-    return {"message": message, "statistics": statistics_json(found)}
+    return [*message_lines(found, history.current.copies), *warnings]
 
 
-@untyped_reads("GetClusterLayoutHistory", refresh=False)
-async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetClusterLayoutHistory, refresh=False)
+async def get_layout_history(
+    context: AdminContext, request: None
+) -> GetClusterLayoutHistoryResponse:
     history = context.layout.history
-    versions = []
+    versions: list[ClusterLayoutVersion] = []
     for version in (*reversed(history.active), *reversed(history.retired)):
         status = "Draining" if version.number >= history.floor else "Historical"
         versions.append(
@@ -158,16 +187,13 @@ async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
                 "gatewayNodes": len(version.gateway_nodes),
             }
         )
-    trackers = None
+    trackers: dict[str, NodeUpdateTrackers] | None = None
     if len(history.active) > 1:
         trackers = {
             node.hex(): {
-                name: history.trackers.get(tracker, node, history.floor)
-                for name, tracker in (
-                    ("ack", Tracker.ACK),
-                    ("sync", Tracker.SYNC),
-                    ("syncAck", Tracker.SYNC_ACK),
-                )
+                "ack": history.trackers.get(Tracker.ACK, node, history.floor),
+                "sync": history.trackers.get(Tracker.SYNC, node, history.floor),
+                "syncAck": history.trackers.get(Tracker.SYNC_ACK, node, history.floor),
             }
             for node in history.nodes()
         }
@@ -179,11 +205,13 @@ async def get_layout_history(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("UpdateClusterLayout", password=False, refresh=False)
-async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
-    changes = dict(_role_change(change) for change in fields.optional_list("roles") or [])
-    redundancy = fields.inner("parameters", _zone_redundancy)
-    fields.end()
+@changes(ops.UpdateClusterLayout, password=False, refresh=False)
+async def update_layout(
+    context: AdminContext, request: UpdateClusterLayoutRequest
+) -> UpdateClusterLayoutResponse:
+    changes = dict(_role_change(change) for change in request.get("roles") or [])
+    parameters = request.get("parameters")
+    redundancy = None if parameters is None else _zone_redundancy(parameters)
     await context.layout.stage(changes, redundancy)
     history = context.layout.history
     roles = history.staging.applied_to(history.current.roles)
@@ -192,31 +220,39 @@ async def update_layout(context: AdminContext, fields: AdminFields) -> Any:
     return layout_json(context.layout.history)
 
 
-@untyped_reads("PreviewClusterLayoutChanges", "details", post=Body.NONE, refresh=False)
-async def preview_layout(context: AdminContext, fields: AdminFields) -> Any:
-    details = fields.query_flag("details")
-    fields.end()
+@reads(ops.PreviewClusterLayoutChanges, post=Body.NONE, refresh=False)
+async def preview_layout(
+    context: AdminContext, request: PreviewClusterLayoutChangesParameters
+) -> PreviewClusterLayoutChangesResponse:
     try:
         history, found = await context.layout.preview()
     except NotAllowedHere as error:
         return {"error": error.message}
-    new = layout_json(history) | (_details(context, history) if details else {})
-    return _computation_json(history, found) | {"newLayout": new}
+    return {
+        "message": _computation_report(history, found),
+        "statistics": statistics_json(found),
+        "newLayout": _with_details(context, history, request.get("details", False)),
+    }
 
 
-@untyped_changes("ApplyClusterLayout", password=True, refresh=False)
-async def apply_layout(context: AdminContext, fields: AdminFields) -> Any:
-    version = fields.number("version")
-    fields.end()
-    found = await context.layout.apply(version)
+@changes(ops.ApplyClusterLayout, password=True, refresh=False)
+async def apply_layout(
+    context: AdminContext, request: ApplyClusterLayoutRequest
+) -> ApplyClusterLayoutResponse:
+    found = await context.layout.apply(request["version"])
     history = context.layout.history
-    return _computation_json(history, found) | {"layout": layout_json(history)}
+    return {
+        "message": _computation_report(history, found),
+        "statistics": statistics_json(found),
+        "layout": layout_json(history),
+    }
 
 
-@untyped_changes("ClusterLayoutSkipDeadNodes", password=True, refresh=False)
-async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
-    version, allow = fields.number("version"), fields.flag("allowMissingData")
-    fields.end()
+@changes(ops.ClusterLayoutSkipDeadNodes, password=True, refresh=False)
+async def skip_dead_nodes(
+    context: AdminContext, request: ClusterLayoutSkipDeadNodesRequest
+) -> ClusterLayoutSkipDeadNodesResponse:
+    version, allow = request["version"], bool(request.get("allowMissingData"))
     skipped = await context.workers.dead_nodes.skip(version, allow_missing_data=allow)
     return {
         "ackUpdated": [node.hex() for node in skipped.ack],
@@ -224,17 +260,17 @@ async def skip_dead_nodes(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("RevertClusterLayout", body=Body.NONE, password=False, refresh=False)
-async def revert_layout(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RevertClusterLayout, body=Body.NONE, password=False, refresh=False)
+async def revert_layout(context: AdminContext, request: None) -> RevertClusterLayoutResponse:
     await context.layout.revert()
     return layout_json(context.layout.history)
 
 
-def layout_json(history: LayoutHistory) -> dict[str, Any]:
+def layout_json(history: LayoutHistory) -> GetClusterLayoutResponse:
     """Return the current layout and the staged changes."""
     current = history.current
     size = current.data.partition_size if current.data else 0
-    roles = []
+    roles: list[LayoutNodeRole] = []
     for node in (*current.storage_nodes, *current.gateway_nodes):
         role = current.roles[node]
         stored = current.partitions_on(node)
@@ -250,22 +286,27 @@ def layout_json(history: LayoutHistory) -> dict[str, Any]:
     unchanged = staged.zone_redundancy == current.parameters.zone_redundancy
     return {
         "version": current.number,
-        "roles": sorted(roles, key=lambda entry: str(entry["id"])),
+        "roles": sorted(roles, key=lambda entry: entry["id"]),
         "parameters": _parameters_json(current.parameters),
         "partitionSize": size,
         "stagedRoleChanges": [
-            {"id": node.hex(), **(role_json(role) if role else {"remove": True})}
-            for node, role in history.staged_roles().items()
+            _staged_json(node, role) for node, role in history.staged_roles().items()
         ],
         "stagedParameters": None if unchanged else _parameters_json(staged),
     }
 
 
-def role_json(role: NodeRole) -> dict[str, Any]:
+def _staged_json(node: NodeId, role: NodeRole | None) -> NodeRoleChangeResponse:
+    if role is None:
+        return {"id": node.hex(), "remove": True}
+    return {"id": node.hex(), "zone": role.zone, "tags": list(role.tags), "capacity": role.capacity}
+
+
+def role_json(role: NodeRole) -> NodeAssignedRole:
     return {"zone": role.zone, "tags": list(role.tags), "capacity": role.capacity}
 
 
-def statistics_json(found: Statistics) -> dict[str, Any]:
+def statistics_json(found: Statistics) -> ComputationStat:
     return {
         "replicationFactor": found.replication_factor,
         "effectiveZoneRedundancy": found.effective_zone_redundancy,
@@ -301,11 +342,11 @@ def statistics_json(found: Statistics) -> dict[str, Any]:
     }
 
 
-def _parameters_json(parameters: Parameters) -> dict[str, Any]:
+def _parameters_json(parameters: Parameters) -> LayoutParameters:
     """Return Garage's layout parameters, plus the replication factor of blocks if it is set
     separately."""
     at_least = parameters.zone_redundancy
-    shown: dict[str, Any] = {
+    shown: LayoutParameters = {
         "zoneRedundancy": "maximum" if at_least is None else {"atLeast": at_least}
     }
     if parameters.data_replication_factor is not None:
@@ -313,32 +354,22 @@ def _parameters_json(parameters: Parameters) -> dict[str, Any]:
     return shown
 
 
-def _zone_redundancy(fields: AdminFields) -> ZoneRedundancy:
-    value = fields.raw("zoneRedundancy")
-    if value == "maximum":
-        return ZoneRedundancy(None)
-    if isinstance(value, dict):
-        inner = AdminFields(value, "zoneRedundancy")
-        at_least = inner.number("atLeast")
-        inner.end()
-        return ZoneRedundancy(at_least)
-    raise bad_request('zoneRedundancy must be "maximum" or {"atLeast": a number}')
+def _zone_redundancy(parameters: UpdateLayoutParameters) -> ZoneRedundancy:
+    value = parameters["zoneRedundancy"]
+    return ZoneRedundancy(value["atLeast"] if isinstance(value, dict) else None)
 
 
-def _role_change(change: Any) -> tuple[NodeId, NodeRole | None]:
-    fields = AdminFields(change, "a role change")
-    node = node_id(fields.text("id"), "Invalid node identifier")
-    if fields.has("remove"):
-        remove = fields.flag("remove")
-        fields.end()
-        if not remove:
+def _role_change(change: NodeRoleChangeRequest) -> tuple[NodeId, NodeRole | None]:
+    node = node_id(change["id"], "Invalid node identifier")
+    if "remove" in change:
+        if others := sorted(change.keys() - {"id", "remove"}):
+            raise Malformed(f"a role change has unknown fields: {', '.join(others)}")
+        if not change["remove"]:
             raise bad_request("Invalid layout change")
         return node, None
-    zone = fields.text("zone")
-    capacity = fields.optional_number("capacity")
-    tags = tuple(fields.texts("tags"))
-    fields.end()
-    return node, NodeRole(zone, capacity, tags)
+    if (zone := change.get("zone")) is None:
+        raise Malformed("a role change is missing the field `zone`")
+    return node, NodeRole(zone, change.get("capacity"), tuple(change.get("tags") or ()))
 
 
 def node_id(text: str, refusal: str) -> NodeId:

@@ -2,38 +2,47 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import (
+        LocalAcceptLossesRequest,
+        LocalAcceptLossesResponse,
+        LocalListLossesResponse,
+    )
 
 _KINDS: Final = {kind.value: kind for kind in LossKind}
 
 
-@untyped_reads("ListLosses", "node", refresh=False)
-async def list_losses(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListLosses, refresh=False)
+async def list_losses(context: AdminContext, request: None) -> LocalListLossesResponse:
     """List the unaccepted losses, and what is kept until they are accepted."""
     return _report(context, await context.workers.losses.refresh())
 
 
-@untyped_changes("AcceptLosses", "node", password=True, refresh=False)
-async def accept_losses(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.AcceptLosses, password=True, refresh=False)
+async def accept_losses(
+    context: AdminContext, request: LocalAcceptLossesRequest
+) -> LocalAcceptLossesResponse:
     """Accept the losses of the given kinds, or all. The response lists those that were accepted."""
-    named = fields.texts("kinds")
-    fields.end()
+    named = request.get("kinds", [])
     if not _KINDS.keys() >= set(named):
         raise Malformed(f"kinds may contain only {', '.join(_KINDS)}")
     kinds = [_KINDS[name] for name in named or _KINDS]
     return _report(context, await context.workers.losses.accept(kinds))
 
 
-def _report(context: AdminContext, losses: list[Loss]) -> dict[str, Any]:
+def _report(context: AdminContext, losses: list[Loss]) -> LocalListLossesResponse:
     tracker, node = context.workers.losses.tracker, context.facts.node
     name = display_name(context, node) or node.hex()[:16]
     blocks, size = tracker.kept or (None, None)

@@ -7,7 +7,7 @@ its role. A removal that was interrupted can be requested again.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
@@ -23,7 +23,13 @@ from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import (
+        NamedNode,
+        PreviewLostNodeRemovalResponse,
+        RemoveLostNodesRequest,
+    )
 
 
 class _Assessment(NamedTuple):
@@ -51,7 +57,8 @@ async def _assess(context: AdminContext) -> _Assessment:
         node
         for node in quorum_nodes(context)
         if (report := state.reports.get(node.hex())) is not None
-        and not any(report.get(work) for work in ("fetching", "gaining", "checking", "comparing"))
+        and not (report.get("fetching") or report.get("gaining"))
+        and not (report.get("checking") or report.get("comparing"))
         and not backlog_bytes(report)
         and not is_catching_up(context, node)
         and node.hex() not in damaged
@@ -61,7 +68,7 @@ async def _assess(context: AdminContext) -> _Assessment:
     return _Assessment(lost, incomplete, verdict(history, context.layout.mode, lost, incomplete))
 
 
-async def preview(context: AdminContext) -> dict[str, Any]:
+async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
     found = await _assess(context)
     current = context.layout.history.current
     left = len(set(current.storage_nodes) - found.lost)
@@ -71,7 +78,7 @@ async def preview(context: AdminContext) -> dict[str, Any]:
     else:
         after = copies if left >= max(current.copies, current.data_copies) else 0
 
-    def named(nodes: set[NodeId]) -> list[dict[str, str]]:
+    def named(nodes: set[NodeId]) -> list[NamedNode]:
         return [
             {"id": node.hex(), "name": display_name(context, node) or node.hex()[:8]}
             for node in sorted(nodes)
@@ -87,11 +94,10 @@ async def preview(context: AdminContext) -> dict[str, Any]:
     }
 
 
-async def remove(context: AdminContext, fields: AdminFields) -> None:
-    lost = {node_id(each, "Invalid node identifier") for each in fields.texts("nodes")}
-    accepted = {each.value: each for each in Verdict}.get(fields.text("verdict"))
-    spare = fields.optional_text("replacement")
-    fields.end()
+async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None:
+    lost = {node_id(each, "Invalid node identifier") for each in request["nodes"]}
+    accepted = {each.value: each for each in Verdict}.get(request["verdict"])
+    spare = request.get("replacement")
     replacement = None if spare is None else node_id(spare, "Invalid node identifier")
     found = await _assess(context)
     if found.verdict is Verdict.NO_COPY:

@@ -4,30 +4,38 @@ on the router.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.reachability import assess_reachability, is_public
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import (
+        CheckReachabilityResponse,
+        SetRouterPortRequest,
+        SetRouterPortResponse,
+    )
 
 PORTS: Final = "router-ports"
 """The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""
 
 
-@untyped_changes("SetRouterPort", password=False, refresh=False)
-async def set_router_port(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetRouterPort, password=False, refresh=False)
+async def set_router_port(
+    context: AdminContext, request: SetRouterPortRequest
+) -> SetRouterPortResponse:
     """Enable or disable port mapping, which is off by default.
 
     When enabled, the mapping is requested now and then renewed, also after a restart.
     """
-    is_open = fields.flag("open")
-    fields.end()
+    is_open = request.get("open")
     keeper, me = context.router_port, context.facts.node.hex()
     if keeper is None:
         raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
@@ -50,7 +58,7 @@ def is_port_mapping_enabled(context: AdminContext) -> bool:
     return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
 
 
-def router_json(port: RouterPort | None) -> dict[str, Any] | None:
+def router_json(port: RouterPort | None) -> SetRouterPortResponse:
     """Return the router's port mapping, or else its IPv6 pinhole, or None if it has neither."""
     if port is None or (mapping := port.ipv4.mapping or port.ipv6.mapping) is None:
         return None
@@ -66,8 +74,8 @@ def router_json(port: RouterPort | None) -> dict[str, Any] | None:
     }
 
 
-@untyped_reads("CheckReachability", post=Body.NONE, refresh=False)
-async def check_reachability(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.CheckReachability, post=Body.NONE, refresh=False)
+async def check_reachability(context: AdminContext, request: None) -> CheckReachabilityResponse:
     """Request that peers dial this node back. This takes several seconds."""
     mesh = context.require_mesh()
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None

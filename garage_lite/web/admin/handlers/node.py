@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
@@ -20,13 +20,25 @@ from garage_lite.core.workers.table.repair import (
     VersionRepair,
 )
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.handlers.cluster import draining, partitions_json, storage_limit_json
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.node import (
+        ConnectionParameters,
+        LocalCompactMetadataResponse,
+        LocalGetNodeInfoResponse,
+        LocalGetNodeStatisticsResponse,
+        LocalLaunchRepairOperationRequest,
+        LocalSetNodeStorageLimitRequest,
+        LocalSetNodeStorageLimitResponse,
+        NodeTableStats,
+    )
 
 COMPACT_SECONDS: Final = 6 * 3600.0
 """Long enough to rewrite all metadata on a small board."""
@@ -37,24 +49,25 @@ _COUNT_SECONDS: Final = 3.0
 """How long a new storage limit waits for the first count, so that a small node reports its size."""
 
 
-@untyped_reads("GetNodeInfo", "node", refresh=False)
-async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetNodeInfo, refresh=False)
+async def get_node_info(context: AdminContext, request: None) -> LocalGetNodeInfoResponse:
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
-    connection = {
-        "region": facts.region,
-        "s3Endpoint": public_s3_url(context),
-        "s3UsePathStyle": facts.s3_path_style,
-        "k2vEndpoint": facts.k2v_endpoint,
-    }
-    shown: dict[str, Any] = {
+    connection: ConnectionParameters = {"region": facts.region}
+    if (s3_url := public_s3_url(context)) is not None:
+        connection["s3Endpoint"] = s3_url
+    if facts.s3_path_style is not None:
+        connection["s3UsePathStyle"] = facts.s3_path_style
+    if facts.k2v_endpoint is not None:
+        connection["k2vEndpoint"] = facts.k2v_endpoint
+    shown: LocalGetNodeInfoResponse = {
         "nodeId": facts.node.hex(),
         "hostname": facts.hostname,
         "garageVersion": facts.version,
         "garageFeatures": list(facts.features),
         "rustVersion": f"none: Python {facts.python_version}",
         "dbEngine": DB_ENGINE,
-        "connectionParameters": {n: v for n, v in connection.items() if v is not None},
+        "connectionParameters": connection,
         "isUp": True,
         "draining": draining(context, facts.node),
     }
@@ -62,20 +75,22 @@ async def get_node_info(context: AdminContext, fields: AdminFields) -> Any:
         shown["addr"] = facts.rpc_address
     if role is not None:
         shown["role"] = role_json(role)
-    return shown | await partitions_json(context)
+    return {**shown, **await partitions_json(context)}
 
 
-@untyped_changes("SetNodeStorageLimit", "node", password=False, refresh=False)
-async def set_storage_limit(context: AdminContext, fields: AdminFields) -> Any:
-    limit = fields.optional_number("limit")
-    fields.end()
-    await context.blocks.files.space.set_limit(limit)
+@changes(ops.SetNodeStorageLimit, password=False, refresh=False)
+async def set_storage_limit(
+    context: AdminContext, request: LocalSetNodeStorageLimitRequest
+) -> LocalSetNodeStorageLimitResponse:
+    await context.blocks.files.space.set_limit(request.get("limit"))
     await context.blocks.files.space.wait_until_counted(_COUNT_SECONDS)
     return storage_limit_json(context)
 
 
-@untyped_reads("GetNodeStatistics", "node", refresh=False)
-async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetNodeStatistics, refresh=False)
+async def get_node_statistics(
+    context: AdminContext, request: None
+) -> LocalGetNodeStatisticsResponse:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
     status = context.metadata.status()
@@ -125,7 +140,7 @@ async def get_node_statistics(context: AdminContext, fields: AdminFields) -> Any
     }
 
 
-def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
+def _table_stats(rows: Mapping[int, int]) -> list[NodeTableStats]:
     """Return the estimated row count of each table. The tombstone queue is shared by all tables."""
     counted = [(name, rows.get(table, 0), 0) for table, name in TABLE_NAMES.items()]
     tombstones = rows.get(Table.TOMBSTONE, 0)
@@ -142,15 +157,14 @@ def _table_stats(rows: Mapping[int, int]) -> list[dict[str, Any]]:
     ]
 
 
-@untyped_changes(
-    "CreateMetadataSnapshot",
-    "node",
+@changes(
+    ops.CreateMetadataSnapshot,
     body=Body.NONE,
     password=False,
     refresh=False,
     peer_seconds=SNAPSHOT_SECONDS,
 )
-async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -> Any:
+async def create_metadata_snapshot(context: AdminContext, request: None) -> None:
     if context.layout.history.storage_nodes() == (context.facts.node,):
         await context.workers.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
@@ -158,15 +172,10 @@ async def create_metadata_snapshot(context: AdminContext, fields: AdminFields) -
     await context.metadata.prune_snapshots(SNAPSHOTS_KEPT, PRUNED_NAME_PATTERN)
 
 
-@untyped_changes(
-    "CompactMetadata",
-    "node",
-    body=Body.NONE,
-    password=False,
-    refresh=False,
-    peer_seconds=COMPACT_SECONDS,
+@changes(
+    ops.CompactMetadata, body=Body.NONE, password=False, refresh=False, peer_seconds=COMPACT_SECONDS
 )
-async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
+async def compact_metadata(context: AdminContext, request: None) -> LocalCompactMetadataResponse:
     report = await context.metadata.compact()
     return {
         "bytesBefore": report.bytes_before,
@@ -176,25 +185,13 @@ async def compact_metadata(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("LaunchRepairOperation", "node", password=False, refresh=False)
-async def launch_repair(context: AdminContext, fields: AdminFields) -> Any:
-    wanted = fields.raw("repairType")
-    fields.end()
+@changes(ops.LaunchRepairOperation, password=False, refresh=False)
+async def launch_repair(context: AdminContext, request: LocalLaunchRepairOperationRequest) -> None:
+    wanted = request["repairType"]
     if isinstance(wanted, dict):
-        inner = AdminFields(wanted, "repairType")
-        command = inner.text("scrub")
-        inner.end()
-        if command not in ("start", "pause", "resume", "cancel"):
-            raise Malformed("scrub takes start, pause, resume or cancel")
-        await context.workers.scrub.command(command)
-        return
-    launch = _REPAIRS.get(wanted) if isinstance(wanted, str) else None
-    if launch is None:
-        raise Malformed(
-            f"repairType must be one of {', '.join(_REPAIRS)}, or"
-            ' {"scrub": "start"|"pause"|"resume"|"cancel"}'
-        )
-    launch(context)
+        await context.workers.scrub.command(wanted["scrub"])
+    else:
+        _REPAIRS[wanted](context)
 
 
 def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[AdminContext], None]:

@@ -5,7 +5,7 @@ ConnectClusterNodes comes from Garage; the others are specific to Garage Lite.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.settings import CLUSTER
@@ -14,11 +14,25 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import parse_peer
 from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import (
+        ClusterInvitation,
+        ClusterInvitationId,
+        ClusterNodeId,
+        ConnectClusterNodesResponse,
+        ConnectNodeResponse,
+        InviteClusterNodeRequest,
+        InviteClusterNodeResponse,
+        ListClusterInvitationsResponse,
+        RevokeClusterInvitationResponse,
+    )
 
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
@@ -26,18 +40,16 @@ INVITATION_SECONDS: Final = 24 * 3600
 _NOT_AN_ID: Final = "a node id must be 64 hexadecimal digits"
 
 
-@untyped_changes("ConnectClusterNodes", body=Body.LIST, password=False, refresh=False)
-async def connect_nodes(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.ConnectClusterNodes, body=Body.LIST, password=False, refresh=False)
+async def connect_nodes(context: AdminContext, request: list[str]) -> ConnectClusterNodesResponse:
     """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
-    texts = fields.texts("nodes")
-    fields.end()
-    if len(texts) > PEERS_MAX:
+    if len(request) > PEERS_MAX:
         raise bad_request(f"at most {PEERS_MAX} nodes can be connected at once")
     mesh = context.require_mesh()
-    return [await _connect(mesh, text) for text in texts]
+    return [await _connect(mesh, text) for text in request]
 
 
-async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
+async def _connect(mesh: Mesh, text: str) -> ConnectNodeResponse:
     try:
         peer = parse_peer(text)
         if peer.node != mesh.key.node:  # scripts send the same list of nodes to every node
@@ -49,11 +61,12 @@ async def _connect(mesh: Mesh, text: str) -> dict[str, Any]:
     return {"success": True, "error": None}
 
 
-@untyped_changes("InviteClusterNode", password=False, refresh=False)
-async def invite_node(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.InviteClusterNode, password=False, refresh=False)
+async def invite_node(
+    context: AdminContext, request: InviteClusterNodeRequest
+) -> InviteClusterNodeResponse:
     """Create a join string for one new node."""
-    seconds = fields.optional_number("expiresInSecs")
-    fields.end()
+    seconds = request.get("expiresInSecs")
     made = await context.require_mesh().invite(INVITATION_SECONDS if seconds is None else seconds)
     invitation = made.with_names(cluster_name(context), context.facts.hostname)
     return {
@@ -73,22 +86,23 @@ def cluster_name(context: AdminContext) -> str:
     return ""
 
 
-@untyped_reads("ListClusterInvitations", refresh=False)
-async def list_invitations(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListClusterInvitations, refresh=False)
+async def list_invitations(context: AdminContext, request: None) -> ListClusterInvitationsResponse:
     """List this node's valid invitations, ordered by expiration."""
     found = sorted(context.require_mesh().admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
-@untyped_changes("RevokeClusterInvitation", password=False, refresh=False)
-async def revoke_invitation(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RevokeClusterInvitation, password=False, refresh=False)
+async def revoke_invitation(
+    context: AdminContext, request: ClusterInvitationId
+) -> RevokeClusterInvitationResponse:
     """Revoke the invitation with the given id prefix, and return it."""
-    prefix = fields.text("id")
-    fields.end()
+    prefix = request["id"]
     return _invitation_json(await context.require_mesh().admission.revoke(prefix.lower()))
 
 
-def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
+def _invitation_json(invitation: OpenInvitation) -> ClusterInvitation:
     return {
         "id": invitation.id,
         "expiration": format_date(invitation.expires_us // 1000),
@@ -96,17 +110,15 @@ def _invitation_json(invitation: OpenInvitation) -> dict[str, Any]:
     }
 
 
-@untyped_changes("AdmitClusterNode", password=False, refresh=False, audit_id="node")
-async def admit_node(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.AdmitClusterNode, password=False, refresh=False, audit_id="node")
+async def admit_node(context: AdminContext, request: ClusterNodeId) -> None:
     """Admit a node by its public key, even if it was removed earlier."""
-    node = node_id(fields.text("id"), _NOT_AN_ID)
-    fields.end()
+    node = node_id(request["id"], _NOT_AN_ID)
     await context.require_mesh().admission.admit(node)
 
 
-@untyped_changes("RemoveClusterNode", password=False, refresh=False, audit_id="node")
-async def remove_node(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RemoveClusterNode, password=False, refresh=False, audit_id="node")
+async def remove_node(context: AdminContext, request: ClusterNodeId) -> None:
     """Ban a node's key from the cluster until it is admitted again."""
-    node = node_id(fields.text("id"), _NOT_AN_ID)
-    fields.end()
+    node = node_id(request["id"], _NOT_AN_ID)
     await context.require_mesh().admission.remove(node)

@@ -4,23 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import reduce
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.assign import Assignment
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.counters import Counters
 from garage_lite.units import format_size
-from garage_lite.web.admin.handlers.cluster import nodes_json
+from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.handlers.cluster import Disk, nodes_json
 from garage_lite.web.admin.handlers.layout import align_columns
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_reads
+from garage_lite.web.admin.protocol.operation import reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import (
+        FreeSpaceResp,
+        GetClusterStatisticsResponse,
+        NodeReport,
+        NodeResp,
+    )
 
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"
 
-Nodes = Mapping[NodeId, dict[str, Any]]
+Nodes = Mapping[NodeId, "NodeResp"]
 """The status of each node, as GetClusterStatus reports it."""
 
 
@@ -34,8 +42,8 @@ class _FreeSpace(NamedTuple):
 
 
 # A count may lag by a moment, and the overview must not wait for nodes that hang.
-@untyped_reads("GetClusterStatistics", refresh=False)
-async def get_statistics(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetClusterStatistics, refresh=False)
+async def get_statistics(context: AdminContext, request: None) -> GetClusterStatisticsResponse:
     totals = await stored_totals(context)
     nodes = await nodes_json(context)
     current = context.layout.history.current
@@ -59,7 +67,10 @@ async def stored_totals(context: AdminContext) -> Counters:
 
 
 def _free_space(
-    current: LayoutVersion, held: Assignment | None, nodes: Nodes, which: str
+    current: LayoutVersion,
+    held: Assignment | None,
+    nodes: Nodes,
+    which: Disk,
 ) -> _FreeSpace:
     """Estimate the free space from the node with the least free space per partition, since all
     partitions have the same size."""
@@ -71,7 +82,8 @@ def _free_space(
         for index in holders:
             counts[index] += 1
     spaces = [
-        (nodes.get(name, {}).get(which), count) for name, count in zip(names, counts, strict=True)
+        (nodes[name].get(which) if name in nodes else None, count)
+        for name, count in zip(names, counts, strict=True)
     ]
     known = [space["available"] // count for space, count in spaces if space and count]
     complete = all(space or not count for space, count in spaces)
@@ -113,7 +125,8 @@ def _freeform(
 def _node_rows(current: LayoutVersion, nodes: Nodes) -> list[list[str]]:
     rows = [["  ID", "Hostname", "Zone", "Capacity", "Part.", "DataAvail", "MetaAvail"]]
     for node in current.storage_nodes:
-        role, shown = current.roles[node], nodes.get(node, {})
+        role = current.roles[node]
+        shown: NodeReport = nodes.get(node) or {}
         rows.append(
             [
                 f"  {node.hex()[:16]}",
@@ -128,9 +141,9 @@ def _node_rows(current: LayoutVersion, nodes: Nodes) -> list[list[str]]:
     return rows
 
 
-def _space_text(space: dict[str, int] | None) -> str:
+def _space_text(space: FreeSpaceResp | None) -> str:
     if not space or not space["total"]:
         return "?"
     share = 100 * space["available"] / space["total"]
-    available, total = (format_size(space[name], binary=True) for name in ("available", "total"))
+    available, total = (format_size(n, binary=True) for n in (space["available"], space["total"]))
     return f"{available}/{total} ({share:.1f}%)"

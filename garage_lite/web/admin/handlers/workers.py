@@ -2,19 +2,35 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.node import (
+        LocalGetWorkerInfoRequest,
+        LocalGetWorkerInfoResponse,
+        LocalGetWorkerVariableRequest,
+        LocalGetWorkerVariableResponse,
+        LocalListWorkersRequest,
+        LocalListWorkersResponse,
+        LocalSetWorkerVariableRequest,
+        LocalSetWorkerVariableResponse,
+        WorkerInfoResp,
+        WorkerLastError,
+        WorkerStateResp,
+    )
 
 
-@untyped_reads("ListWorkers", "node", post=Body.MEMBER, refresh=False)
-async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
-    busy_only, error_only = fields.flag("busyOnly"), fields.flag("errorOnly")
-    fields.end()
+@reads(ops.ListWorkers, post=Body.MEMBER, refresh=False)
+async def list_workers(
+    context: AdminContext, request: LocalListWorkersRequest
+) -> LocalListWorkersResponse:
+    busy_only, error_only = request.get("busyOnly"), request.get("errorOnly")
     return [
         worker_json(context, status)
         for status in context.workers.runner.status()
@@ -23,29 +39,35 @@ async def list_workers(context: AdminContext, fields: AdminFields) -> Any:
     ]
 
 
-@untyped_reads("GetWorkerInfo", "node", post=Body.MEMBER, refresh=False)
-async def get_worker(context: AdminContext, fields: AdminFields) -> Any:
-    wanted = fields.number("id")
-    fields.end()
+@reads(ops.GetWorkerInfo, post=Body.MEMBER, refresh=False)
+async def get_worker(
+    context: AdminContext, request: LocalGetWorkerInfoRequest
+) -> LocalGetWorkerInfoResponse:
+    wanted = request["id"]
     for status in context.workers.runner.status():
         if status.id == wanted:
             return worker_json(context, status)
     raise AdminError("NoSuchWorker", f"Worker not found: {wanted}")
 
 
-def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
-    has_failed = status.state is WorkerState.FAILED
-    state: Any = "idle" if has_failed else status.state.value  # Garage's clients know no other
+def _state_json(status: WorkerStatus) -> WorkerStateResp:
     if status.state is WorkerState.THROTTLED:
-        state = {"throttled": {"durationSecs": status.rest_us / 1_000_000}}
-    last_error = None
+        return {"throttled": {"durationSecs": status.rest_us / 1_000_000}}
+    if status.state is WorkerState.BUSY:
+        return "busy"
+    # A worker that has failed is idle, because Garage's clients know no other state.
+    return "done" if status.state is WorkerState.DONE else "idle"
+
+
+def worker_json(context: AdminContext, status: WorkerStatus) -> WorkerInfoResp:
+    last_error: WorkerLastError | None = None
     if status.last_error is not None:
         ago_us = context.clock.now_us() - (status.last_error_us or 0)
         last_error = {"message": status.last_error, "secsAgo": max(0, ago_us // 1_000_000)}
-    return {
+    shown: WorkerInfoResp = {
         "id": status.id,
         "name": status.name,
-        "state": state,
+        "state": _state_json(status),
         "errors": status.errors,
         "consecutiveErrors": status.consecutive_errors,
         "lastError": last_error,
@@ -54,15 +76,19 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> dict[str, Any]:
         "queueLength": status.progress.queue_length,
         "persistentErrors": status.progress.persistent_errors,
         "freeform": list(status.progress.freeform),
-        **({"failed": True} if has_failed else {}),
-        **({"undone": status.progress.failure} if status.progress.failure else {}),
     }
+    if status.state is WorkerState.FAILED:
+        shown["failed"] = True
+    if status.progress.failure:
+        shown["undone"] = status.progress.failure
+    return shown
 
 
-@untyped_reads("GetWorkerVariable", "node", post=Body.MEMBER, refresh=False)
-async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
-    name = fields.optional_text("variable")
-    fields.end()
+@reads(ops.GetWorkerVariable, post=Body.MEMBER, refresh=False)
+async def get_variable(
+    context: AdminContext, request: LocalGetWorkerVariableRequest
+) -> LocalGetWorkerVariableResponse:
+    name = request.get("variable")
     return (
         context.workers.variables.all()
         if name is None
@@ -70,9 +96,10 @@ async def get_variable(context: AdminContext, fields: AdminFields) -> Any:
     )
 
 
-@untyped_changes("SetWorkerVariable", "node", password=False, refresh=False)
-async def set_variable(context: AdminContext, fields: AdminFields) -> Any:
-    name, value = fields.text("variable"), fields.text("value")
-    fields.end()
+@changes(ops.SetWorkerVariable, password=False, refresh=False)
+async def set_variable(
+    context: AdminContext, request: LocalSetWorkerVariableRequest
+) -> LocalSetWorkerVariableResponse:
+    name, value = request["variable"], request["value"]
     await context.workers.variables.set(name, value)
     return {"variable": name, "value": value}

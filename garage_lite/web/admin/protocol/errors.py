@@ -6,11 +6,14 @@ code, a message and a status regardless of the transport.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
 from garage_lite.core.text.coded import CodedText
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import ErrorDescription
 
 STATUS: Final[dict[str, int]] = {
     "AccessDenied": 403,
@@ -73,10 +76,13 @@ class AdminError(Exception):
     def status(self) -> int:
         return STATUS[self.code]
 
-    def as_json(self) -> dict[str, Any]:
-        extra = self.message.as_json() if isinstance(self.message, CodedText) else {}
-        extra |= {"cause": self.cause} if self.cause else {}
-        return {"code": self.code, "message": self.message, **extra}
+    def as_json(self) -> ErrorDescription:
+        shown: ErrorDescription = {"code": self.code, "message": self.message}
+        if isinstance(self.message, CodedText):
+            shown |= {"messageCode": self.message.code, "values": dict(self.message.values)}
+        if self.cause:
+            shown["cause"] = self.cause
+        return shown
 
     @property
     def line(self) -> str:

@@ -45,7 +45,7 @@ def object_handler(handler: Handler) -> Handler:
         except (CallerError, Unavailable, S3Error) as error:
             s3_error = as_s3_error(error)
             cause = None if isinstance(error, S3Error) else cause_of(error)
-            shown = AdminError(s3_error.code, s3_error.message, cause).as_json()
+            shown = dict(AdminError(s3_error.code, s3_error.message, cause).as_json())
             if isinstance(error, AccountQuotaExceeded):
                 shown["advice"] = error.advice
             response = as_json(shown, s3_error.status)

@@ -17,7 +17,6 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
 from garage_lite.web.admin.handlers.blocks import purge_blocks
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields
 from tests.core.blocks_on_disk import named, noise
 from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import BUCKET, run_on
@@ -128,8 +127,7 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
                 uploads=node.uploads,
                 workers=node.workers,
             )
-            fields = AdminFields({"blockHashes": [named(lost).hex()]})
-            return await purge_blocks.run(cast(AdminContext, context), fields)
+            return await purge_blocks.run(cast(AdminContext, context), [named(lost).hex()])
 
         await write(b"both", lost + shared)
         await write(b"shared", shared)
