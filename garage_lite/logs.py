@@ -14,7 +14,8 @@ GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are module names without
 or the targets of earlier releases (log_targets.py). The Rust spelling, garage_lite::core::cluster,
 is also accepted.
 
-Line breaks and control characters in messages are escaped, so a client cannot forge a log line.
+Line breaks and control characters in messages are escaped, and a message is shortened before
+journald would split it, so a client cannot forge a log line.
 """
 
 from __future__ import annotations
@@ -53,10 +54,17 @@ _PRIORITIES: Final = {"ERROR": 3, "WARN": 4, "INFO": 6, "DEBUG": 7}
 _STANDARD_FIELDS: Final = frozenset(
     vars(logging.makeLogRecord({})).keys() | {"message", "asctime", "taskName"}
 )
-_ESCAPES: Final = {code: f"\\x{code:02x}" for code in (*range(0x20), 0x7F, *range(0x80, 0xA0))} | {
-    ord("\n"): "\\n",
-    ord("\r"): "\\r",
-    ord("\t"): "\\t",
+MESSAGE_CHARS_MAX: Final = 10_000
+"""With four bytes for each, this is below the 48 KiB at which journald starts a new entry."""
+_UNICODE_ESCAPES: Final = {
+    code: f"\\u{code:04x}"
+    for code in (*range(0x7F, 0xA0), *range(0x2028, 0x202F), *range(0x2066, 0x206A))
+}
+"""Controls, line separators and changes of the writing direction, which JSON would not escape."""
+_ESCAPES: Final = {
+    **_UNICODE_ESCAPES,
+    **{code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0))},
+    **{ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"},
 }
 
 
@@ -156,6 +164,13 @@ def _target(name: str) -> str:
 @lru_cache(maxsize=4)
 def _second(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S")
+
+
+def _one_line(message: str) -> str:
+    safe = message.translate(_ESCAPES)
+    if len(safe) <= MESSAGE_CHARS_MAX:
+        return safe
+    return f"{safe[: MESSAGE_CHARS_MAX // 2]} ... {safe[-MESSAGE_CHARS_MAX // 2 :]}"
 
 
 def _microseconds(record: logging.LogRecord) -> int:
@@ -260,7 +275,8 @@ class PlainFormat(logging.Formatter):
         if record.exc_info:
             lines = self.formatException(record.exc_info).splitlines()
             message += " | " + " | ".join(line.strip() for line in lines)
-        return self.line(_microseconds(record), _level(record), _target(record.name), message)
+        safe = _one_line(message.encode(errors="backslashreplace").decode())
+        return self.line(_microseconds(record), _level(record), _target(record.name), safe)
 
     def line(self, now_us: int, level: str, target: str, message: str) -> str:
         """Format one event. `now_us` is in microseconds since 1970."""
@@ -302,10 +318,15 @@ class JsonFormat(PlainFormat):
         for name, value in vars(record).items():
             if name not in _STANDARD_FIELDS and name not in event:
                 event[name] = value if isinstance(value, int | float | str | None) else str(value)
-        return json.dumps(event, ensure_ascii=False)
+        return _json_line(event)
 
     def line(self, now_us: int, level: str, target: str, message: str) -> str:
-        return json.dumps(_event(now_us, level, target, message), ensure_ascii=False)
+        return _json_line(_event(now_us, level, target, message))
+
+
+def _json_line(event: Mapping[str, object]) -> str:
+    line = json.dumps(event, ensure_ascii=False)
+    return line if line.isprintable() else line.translate(_UNICODE_ESCAPES)
 
 
 def _event(now_us: int, level: str, module: str, message: str) -> dict[str, object]:

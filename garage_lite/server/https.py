@@ -142,7 +142,9 @@ class PublicPorts:
             )
         if self._http is None and self._consoles.http_port not in self._consoles.ports.values():
             self._http, self.http_error = await self._try_port(
-                "http_bind_addr", self.http_error, lambda at: open_port(serve_plain, at)
+                "http_bind_addr",
+                self.http_error,
+                lambda at: open_port(serve_plain, at, request_log=self._consoles.request_log),
             )
 
     async def close(self, drain_seconds: float) -> None:
@@ -214,11 +216,10 @@ class PublicPorts:
             name = requested_name(transport)
             return console if name is not None and name == service.console_host else server
 
-        s3 = self._services.s3
-        router = HostRouter(
-            self._hosts, *self._new_services(), s3.clock, s3.entropy, self._node.config.log_requests
-        )
-        server, console = HttpServer(router), AdminServer(serve_console)
+        s3, config = self._services.s3, self._node.config
+        logged = (config.log_requests, config.trusted_proxies)
+        router = HostRouter(self._hosts, *self._new_services(), s3.clock, s3.entropy, *logged)
+        server, console = HttpServer(router), AdminServer(serve_console, self._consoles.request_log)
         server.after_handshake = server_for
         listener = await listen(server, address, CertificatesByName(certificate))
         self._router, self._console_server = router, console

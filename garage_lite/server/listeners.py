@@ -220,6 +220,7 @@ async def _open_client_listeners(
             node.platform.clock,
             node.platform.entropy,
             log_requests=config.log_requests,
+            trusted_proxies=config.trusted_proxies,
             unix_mode=unix_mode,
             certificate=certificates.get(section),
         )

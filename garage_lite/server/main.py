@@ -255,6 +255,7 @@ async def serving(
     listeners open. Raises GarageLiteError or OSError.
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
+    console_listeners.request_log.configure(config.log_requests, config.trusted_proxies)
     if trial := await asyncio.to_thread(is_trial_restore, Host(), config):
         log.warning("%s", IS_TRIAL)
         config = _isolated(config)

@@ -164,6 +164,10 @@ class AdminTokens:
         if form is not None and self._catalog.admin_token(form[1]) is None:
             await self._catalog.fetch_latest()
 
+    def claimed_by(self, text: str) -> AdminToken | None:
+        """Return the token whose id `text` starts with. This verifies nothing."""
+        return self._catalog.admin_token(text.partition(".")[0])
+
     def verify_cached(self, text: str) -> AdminToken | None:
         """Like `verify`, but return None unless the token was verified before. Takes about a
         microsecond."""

@@ -72,10 +72,11 @@ class HostRouter(Endpoint):
         clock: Clock,
         entropy: Entropy,
         log_requests: bool,
+        trusted_proxies: tuple[str, ...] = (),
     ) -> None:
-        super().__init__(s3, clock, entropy, log_requests)
+        super().__init__(s3, clock, entropy, log_requests, trusted_proxies)
         self.hosts = hosts
-        self.sites = Endpoint(sites, clock, entropy, log_requests)
+        self.sites = Endpoint(sites, clock, entropy, log_requests, trusted_proxies)
 
     async def serve(self, exchange: HttpExchange) -> SentResponse:
         if self.hosts.is_for_s3(exchange):

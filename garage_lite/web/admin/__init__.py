@@ -2,6 +2,7 @@
 page and the manual.
 
     service        HTTP server and request routing
+    request_log    the log lines of this port and the console's
     operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
     garage_clients accepts the extra fields that Garage's clients send

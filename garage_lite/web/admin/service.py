@@ -38,10 +38,11 @@ from garage_lite.web.admin.handlers.health import FaultProbe
 from garage_lite.web.admin.legacy_paths import LegacyPath, find_legacy_path
 from garage_lite.web.admin.operations import call_authorized, operation
 from garage_lite.web.admin.prometheus import CONTENT_TYPE
-from garage_lite.web.admin.protocol.auth import METRICS, TokenCheck
+from garage_lite.web.admin.protocol.auth import METRICS, InvalidToken, TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, bad_request
 from garage_lite.web.admin.protocol.operation import AdminOperation, Body
+from garage_lite.web.admin.request_log import ADDRESS, INVALID_TOKEN, NOTE, TOKEN, RequestLog
 from garage_lite.web.admin.status_page import CONTENT_SECURITY_POLICY, status_page
 from garage_lite.web.http import internals
 from garage_lite.web.http.connection import StrictConnection
@@ -49,6 +50,7 @@ from garage_lite.web.http.fallback import PlainConnection
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
 from garage_lite.web.http.redaction import redacted
+from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE
 from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.i18n import request_language
@@ -123,7 +125,8 @@ class AdminEndpoint:
         if span is not None:
             span.attributes["status"] = response.status
             span.end()
-        self.counts.record((name,), response.status, clock.monotonic_us() - begun_us)
+        if response.status != _CLIENT_CLOSED:
+            self.counts.record((name,), response.status, clock.monotonic_us() - begun_us)
         return response
 
     async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -211,7 +214,11 @@ class AdminEndpoint:
             if name == METRICS
             else TokenCheck.CONFIRMED
         )
-        return await self._context.access.check(headers, name, need, request.remote)
+        access = self._context.access
+        try:
+            return await access.check(headers, name, need, request.remote)
+        finally:
+            request[TOKEN] = access.name_of(headers)
 
     async def _call_v2(self, request: web.BaseRequest, name: str) -> web.Response:
         token = await self._authorize(request, name)
@@ -261,6 +268,7 @@ class AdminEndpoint:
         return _json(await call_authorized(self._context, wanted.name, parameters, authorize), 200)
 
     def _error(self, request: web.BaseRequest, error: AdminError) -> web.Response:
+        request[NOTE] = INVALID_TOKEN if isinstance(error, InvalidToken) else error.code
         details = {
             **error.as_json(),
             "region": self._context.facts.region,
@@ -400,8 +408,9 @@ def has_left(request: web.BaseRequest) -> bool:
 class AdminServer(BoundedServer):
     """A server that closes a connection if it does not deliver a request in time."""
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, request_log: RequestLog | None = None) -> None:
         super().__init__(self._serve, CONNECTIONS_MAX)
+        self._log = request_log
         self._handler = handler
         self._connection_class = StrictConnection if internals.are_usable() else PlainConnection
 
@@ -417,20 +426,42 @@ class AdminServer(BoundedServer):
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = cast(BoundedConnection, request.protocol)
         connection.request_started(request.content)
+        started_us, response = self._begin_line(connection, request), None
         try:
-            return await self._handler(request)
+            response = await self._handler(request)
         except ConnectionError:
             if not has_left(request):
                 raise
-            return web.Response(status=_CLIENT_CLOSED)  # aiohttp would log the error as ours
+            response = web.Response(status=_CLIENT_CLOSED)  # aiohttp would log the error as ours
         finally:
             connection.request_finished()
             connection.set_deadline(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)
+            self._end_line(request, response, started_us)
+        return response
+
+    def _begin_line(self, connection: BoundedConnection, request: web.BaseRequest) -> int:
+        """Note the request's address for the log, and return the monotonic time."""
+        if self._log is None:
+            return 0
+        request[ADDRESS] = self._log.environment.logged_address(connection, request.headers)
+        return self._log.clock.monotonic_us()
+
+    def _end_line(
+        self, request: web.BaseRequest, response: web.StreamResponse | None, started_us: int
+    ) -> None:
+        if self._log is None:
+            return
+        status = 0 if response is None or response.status == _CLIENT_CLOSED else response.status
+        if not status:
+            request.setdefault(NOTE, BROKEN_OFF if response is None else CLIENT_GONE)
+        body = response.body if isinstance(response, web.Response) else None
+        sent = len(body) if isinstance(body, bytes) and request.method != "HEAD" else 0
+        self._log.write(request, status, sent, started_us)
 
     def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
         """Respond to an unparsable request with an error and close the connection.
 
-        Nothing is logged, because any client can send such requests.
+        The parser's error is not logged, because it quotes the request.
         """
         if status >= 500:
             return None
@@ -438,6 +469,7 @@ class AdminServer(BoundedServer):
             status=status, text="This is not a valid HTTP request.\n", headers=COMMON_HEADERS
         )
         response.force_close()
+        self._end_line(request, response, self._begin_line(connection, request))
         return response
 
 
@@ -462,13 +494,16 @@ class HttpPort:
 
 
 async def open_port(
-    handler: Handler, address: str, certificate: Certificate | None = None
+    handler: Handler,
+    address: str,
+    certificate: Certificate | None = None,
+    request_log: RequestLog | None = None,
 ) -> HttpPort:
     """Listen on `host:port`, `[v6]:port` or the path of a Unix socket.
 
     `[::]` also accepts IPv4. With a `certificate`, the port accepts only TLS. Raises StartupError.
     """
-    web_server = AdminServer(handler)
+    web_server = AdminServer(handler, request_log)
     listener = await listen(web_server, address, certificate)
     if address.startswith("/"):
         await asyncio.to_thread(Path(address).chmod, UNIX_SOCKET_MODE)

@@ -27,6 +27,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
+from garage_lite.web.admin.request_log import ACCOUNT, MAY_REPEAT, NOTE
 from garage_lite.web.admin.service import TRUSTED, requested_operation
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import audit
@@ -49,6 +50,7 @@ from garage_lite.web.console.state.context import (
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.http.redaction import redacted
+from garage_lite.web.http.request import NOBODY
 
 if TYPE_CHECKING:
     from garage_lite.web.console.routes import Routes
@@ -80,6 +82,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
             AdminError("ServiceUnavailable", "The node is not running yet."), request
         )
     ctx = RequestContext(console, request)
+    request[ACCOUNT] = NOBODY
     try:
         response = await _dispatch(ctx)
     except (AdminError, GarageLiteError) as error:
@@ -93,6 +96,8 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         )
         response = _error_response(internal_error, ctx)
     audit.record(ctx, response)
+    is_reading = request.method in ("GET", "HEAD") or not ctx.is_audited
+    request[MAY_REPEAT] = is_reading and not request.path.startswith("/api/objects/")
     if not response.prepared:
         _finish(response, request)
     return response
@@ -158,6 +163,8 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
     """Check who asks, and call `route`, or the Admin API if that is None."""
     request, access = ctx.request, AccessLevel.ADMIN if route is None else route.access
     await identify(ctx)
+    if ctx.session is not None:
+        request[ACCOUNT] = ctx.user_name
     if ctx.session is None and access is not AccessLevel.PUBLIC:
         if route is not None and not request.path.startswith("/api/"):
             return see_other("/login")
@@ -215,6 +222,8 @@ def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.St
 
 
 def _error_response(error: AdminError, ctx: RequestContext) -> web.StreamResponse:
+    if error.status != 403 or NOTE not in ctx.request:  # a wrong password has its own note
+        ctx.request[NOTE] = error.code
     if ctx.request.path.startswith(("/api/", *_ADMIN_PREFIXES)):
         return _json_error(error, ctx.request)
     return error_page(ctx, error.status, error.message)

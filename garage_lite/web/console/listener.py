@@ -15,12 +15,14 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from functools import cached_property
 from typing import Final
 
 from aiohttp import web
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.interfaces import gateway, machine_hosts
+from garage_lite.web.admin.request_log import RequestLog
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
 from garage_lite.web.console.auth.local_network import is_home_client, is_internet_client
@@ -64,6 +66,10 @@ class ConsoleListeners:
         self.public_response: PublicResponse | None = None
         """Answers the domain's requests on `http_port`, and returns None for others."""
 
+    @cached_property
+    def request_log(self) -> RequestLog:
+        return RequestLog(self.console.clock, self.console.entropy)
+
     def url(self) -> str | None:
         """Return the console's address on the local network, if it has a TCP port. It blocks."""
         ports = [(port, address) for address, port in list(self.ports.items()) if port]
@@ -103,7 +109,7 @@ class ConsoleListeners:
         if address in self.ports:
             yield
             return
-        port = await open_port(self._serve, address, certificate)
+        port = await open_port(self._serve, address, certificate, self.request_log)
         self.ports[address] = 0 if address.startswith("/") else port.port
         self._schemes[address] = "http" if certificate is None else "https"
         log.info("Admin API and console listen on %s", address)

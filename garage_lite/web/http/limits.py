@@ -79,7 +79,8 @@ class BoundedServer(web.Server):
         if connection in self._transports:
             return
         peer = transport.get_extra_info("peername")
-        connection.host = peer[0] if isinstance(peer, tuple) else ""
+        # A connection that was reset before it was accepted has no peer, yet is no Unix socket.
+        connection.host = peer[0] if isinstance(peer, tuple) else "?" if peer is None else ""
         evicted = (
             self._eviction_victim(connection)
             if len(self._transports) >= self._connections_max
@@ -123,6 +124,7 @@ class BoundedConnection(web.RequestHandler):
         "_deadline",
         "_server",
         "_writable",
+        "address",
         "head_is_too_large",
         "heard_at",
         "host",
@@ -146,7 +148,7 @@ class BoundedConnection(web.RequestHandler):
         self.head_is_too_large = False
         self.is_discarding = False
         """Whether the response has been sent and the rest of the request body is being read."""
-        self.host = ""
+        self.host = self.address = ""
         self.heard_at = server.loop.time()
 
     @property

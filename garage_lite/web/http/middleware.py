@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from garage_lite.core.errors import BadContent, HeadersTooLarge, NodeError
@@ -19,8 +19,9 @@ from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tracing import Tracer
 from garage_lite.logs import batching_handler
-from garage_lite.web.http.redaction import redacted
-from garage_lite.web.http.request import HttpExchange, SentResponse
+from garage_lite.web.http.origin import Environment
+from garage_lite.web.http.redaction import HIDDEN, redacted
+from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE, HttpExchange, SentResponse
 from garage_lite.web.http.response import HttpResponse, send, send_rest
 
 log: Final = logging.getLogger(__name__)
@@ -28,6 +29,9 @@ log: Final = logging.getLogger(__name__)
 SERVER: Final = "garage-lite"
 UNKNOWN: Final = "Unknown"
 """Metric label for a request that matches no operation."""
+TARGET_CHARS_MAX: Final = 4096
+"""Enough for the longest key, percent-encoded."""
+_NO_RESPONSE: Final = HttpResponse(0)
 _ID_MASK: Final = (1 << 64) - 1
 _KEEP_ALIVE: Final = SentResponse(keep_alive=True)
 _CLOSE: Final = SentResponse(keep_alive=False)
@@ -76,6 +80,7 @@ class Endpoint:
         clock: Clock,
         entropy: Entropy,
         log_requests: bool = True,
+        trusted_proxies: Sequence[str] = (),
     ) -> None:
         """Without `log_requests`, only failed requests get a line in the log."""
         self.service = service
@@ -83,6 +88,7 @@ class Endpoint:
         """Once set, every response closes its connection."""
         self.in_flight = 0
         self._clock = clock
+        self._logged_address = Environment(clock, trusted_proxies).logged_address
         handler = batching_handler()
         self._log_event = _log_event if handler is None else handler.event
         self._log_requests = log_requests
@@ -101,8 +107,10 @@ class Endpoint:
         started_us = self._clock.monotonic_us()
         self._requests += 1
         exchange.request_id = request_id = f"{self._requests & _ID_MASK:016X}"
+        if not exchange.address:
+            exchange.address = self._logged_address(exchange.protocol, exchange.headers)
         self.in_flight += 1
-        status, sent, keep_alive, note = 0, 0, False, ""
+        reply, status, sent, keep_alive, note = _NO_RESPONSE, 0, 0, False, ""
         try:
             try:
                 check_header_size(exchange)
@@ -129,18 +137,17 @@ class Endpoint:
                 common=self.service.common_headers(request_id),
                 with_body=exchange.method != "HEAD",
             )
-        except ConnectionError:
-            keep_alive, note = False, "client gone"
-        except Exception:
-            keep_alive, note = False, "broken off"
-            log.exception("request %s was aborted", request_id)
+        except BaseException as error:
+            keep_alive, sent, note = False, reply.streamed_bytes, _interruption(error, exchange)
+            if not isinstance(error, Exception):
+                raise
         finally:
             self.in_flight -= 1
             self.service.counts.received_bytes += exchange.payload.total_bytes
             self.service.counts.sent_bytes += sent
             if self._idle is not None and not self.in_flight:
                 self._idle.set()
-            is_logged = self._log_requests or note or not 0 < status < 400
+            is_logged = self._log_requests or not 0 < status < 400 or note not in ("", CLIENT_GONE)
             if is_logged and log.isEnabledFor(logging.INFO):
                 took_us = self._clock.monotonic_us() - started_us
                 self._log_event(
@@ -156,17 +163,46 @@ class Endpoint:
                     exchange.requester,
                     request_id,
                     note,
+                    exchange.address,
                 )
         return _KEEP_ALIVE if keep_alive else _CLOSE
 
+    def log_unparsed(self, exchange: HttpExchange, reply: HttpResponse) -> None:
+        """Log the response to a request that could not be parsed."""
+        address = self._logged_address(exchange.protocol, exchange.headers)
+        request = (exchange.method, exchange.target, reply.status, len(reply.body), 0)
+        requester = (self.service.requester_kind, exchange.requester, exchange.request_id)
+        log.info("%s", request_line(*request, *requester, reply.error_code, address))
+
     def _error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
-        """Return the error response, and log the details if the server is at fault."""
+        """Return the error response, and log the details if the server is at fault.
+
+        Raises `error` if it only says that the client has gone.
+        """
+        if isinstance(error, ConnectionError) and _has_left(exchange):
+            raise error
         reply = self.service.error_response(error, exchange)
         if isinstance(error, NodeError):
             log.warning("request %s: %s: %s", exchange.request_id, type(error).__name__, error)
         elif reply.status == 500:
             log.error("request %s failed", exchange.request_id, exc_info=error)
         return reply
+
+
+def _has_left(exchange: HttpExchange) -> bool:
+    transport = exchange.protocol.transport
+    return transport is None or transport.is_closing()
+
+
+def _interruption(error: BaseException, exchange: HttpExchange) -> str:
+    """Return the note of a request that got no complete response. Log an error of the node."""
+    if isinstance(error, ConnectionError):
+        return CLIENT_GONE
+    if isinstance(error, Exception):
+        log.error("request %s was aborted", exchange.request_id, exc_info=error)
+        return BROKEN_OFF
+    # The request was cancelled, because its connection was lost or because the node stops.
+    return CLIENT_GONE if exchange.protocol.transport is None else BROKEN_OFF
 
 
 def check_header_size(exchange: HttpExchange) -> None:
@@ -196,20 +232,29 @@ def request_line(
     requester: str,
     request_id: str,
     note: str,
+    address: str = "",
 ) -> str:
     """Format the log line of a request, with signatures and keys in the target redacted.
 
-    `sent` is the number of response body bytes. `note` describes the error, or is empty.
+    `sent` is the number of response body bytes. `note` describes the error, or is empty. Only
+    `note` may contain a space, and only `target` may be unchecked text of the client. Users'
+    filters rely on the order of the fields, so a new one goes at the end.
     """
     target = redacted(target)
-    if not target.isascii():
-        target = target.encode("ascii", "backslashreplace").decode()
+    # The log's format escapes control characters.
+    if not target.isascii() or " " in target or len(target) > TARGET_CHARS_MAX:
+        target = _one_word(target)
     ended = f" {note}" if note else ""
     return (
         f"{method} {target} {status} {sent} bytes {took_us / 1000:.1f} ms"
         f" {requester_kind} {requester}"
-        f" request {request_id}{ended}"
+        f" request {request_id}{ended}{address and ' from '}{address}"
     )
+
+
+def _one_word(target: str) -> str:
+    target = target.encode("ascii", "backslashreplace").decode().replace(" ", "\\x20")
+    return target if len(target) <= TARGET_CHARS_MAX else target[:TARGET_CHARS_MAX] + HIDDEN
 
 
 def _log_event(now_us: int, name: str, text: Callable[..., str], *facts: object) -> None:

@@ -12,12 +12,16 @@ from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple, Protocol
 
+from multidict import CIMultiDictProxy
+
 from garage_lite.core.model.access.conditions import is_within
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.files.principal import Client
+from garage_lite.web.http.response import Connection
 
 UNIX: Final = "unix"
 """The entry of `trusted_proxies` that stands for the clients of a Unix socket."""
+UNKNOWN_ADDRESS: Final = "-"
 _HOPS_MAX: Final = 16
 
 
@@ -37,6 +41,11 @@ def tls_version(transport: asyncio.BaseTransport | None) -> str | None:
     tls = None if transport is None else transport.get_extra_info("ssl_object")
     version: str | None = None if tls is None else tls.version()
     return version and version.removeprefix("TLSv")
+
+
+def joined(headers: CIMultiDictProxy[str]) -> Callable[[str], str | None]:
+    """Return a lookup that joins repeated headers. Some proxies add a line to the client's own."""
+    return lambda name: ",".join(headers.getall(name)) if name in headers else None
 
 
 class Environment:
@@ -59,15 +68,34 @@ class Environment:
         if not trusted:
             return direct
         address, secure = direct
-        # Each proxy appends its own client. Entries before the last untrusted one may be forged.
-        hops = header("x-forwarded-for")
-        for hop in reversed(hops.rsplit(",", _HOPS_MAX) if hops else ()):
-            address, trusted = self._of_hop(hop.strip()[:64])
-            if not trusted:
-                break
+        if hops := header("x-forwarded-for"):
+            address = self._forwarded(hops)
         if scheme := header("x-forwarded-proto"):
             secure = scheme.rpartition(",")[2].strip().lower() == "https"
         return Origin(address, secure)
+
+    def logged_address(self, connection: Connection, headers: CIMultiDictProxy[str]) -> str:
+        """Return the client's IP address, UNIX or UNKNOWN_ADDRESS, even if the client has gone.
+
+        Unless a trusted proxy has made the connection, this sets `connection.address`, which then
+        applies to all its requests.
+        """
+        host = connection.host
+        address, trusted = self._of_hop(host) if host else (UNIX, self._trusts_unix)
+        if not trusted:
+            connection.address = address or UNKNOWN_ADDRESS
+        elif hops := ",".join(headers.getall("X-Forwarded-For", ())):
+            address = self._forwarded(hops)
+        return address or UNKNOWN_ADDRESS
+
+    def _forwarded(self, hops: str) -> str | None:
+        """Each proxy appends its own client. Entries before the last untrusted one may be
+        forged."""
+        for hop in reversed(hops.rsplit(",", _HOPS_MAX)):
+            address, trusted = self._of_hop(hop.strip()[:64])
+            if not trusted:
+                break
+        return address
 
     def client(self, connection: HasTransport, header: Callable[[str], str | None]) -> Client:
         """Return the sender of a request, as the file service sees it."""

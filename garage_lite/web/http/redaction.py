@@ -11,6 +11,7 @@ from typing import Final
 
 SHARE_PATH: Final = "/_s/"
 """The start of a share link's path. The token that follows is a secret."""
+HIDDEN: Final = "..."
 
 
 def _any_spelling(characters: str) -> str:
@@ -27,14 +28,24 @@ _LINK: Final = re.compile(
 )
 """A link as the whole path, or inside another path or a parameter if it is long enough."""
 _PARAMETERS: Final = re.compile(
-    r"((?:x-amz-|%)[^=&]{0,64}|Signature|AWSAccessKeyId|access|\bcode|password)=[^&]*",
+    r"((?:x-amz-|%)[^=&]{0,64}|Signature|AWSAccessKeyId|access|\bcode|pass(?:word|phrase)"
+    r"|(?<!continuation-)token|(?:secret|access|api)[_-]?key|secret|authorization)=[^&]*",
     re.IGNORECASE,
 )
 """Parameters that may be secret. Every name with an encoded character counts. `access` proves a
 link's password, and `code` is an invitation that was sent to the wrong port."""
 _ENCODED_SIGNATURE: Final = re.compile(
-    r"((?:Signature|access|code)%(?:25){0,3}3D)[^&]*", re.IGNORECASE
+    r"((?:Signature|access|code|Security-Token|Credential|Customer-Key|password)%(?:25){0,3}3D)"
+    r"[^&]*",
+    re.IGNORECASE,
 )
+_IN_PATH: Final = re.compile(
+    r"((?:Signature|Security-Token|Credential|Customer-Key|(?:[&;#]|%3F|%26)(?:access|code))=)"
+    r"[^&]*",
+    re.IGNORECASE,
+)
+"""Parameters of a URL whose question mark was lost or encoded."""
+_USER: Final = re.compile(r"^(\w+://)[^/?]*@")
 
 
 def redacted(target: str) -> str:
@@ -45,5 +56,7 @@ def redacted(target: str) -> str:
         target = _LINK.sub(r"\1...", target)
     if "?" in target:
         path, _, query = target.partition("?")
-        target = path + "?" + _PARAMETERS.sub(r"\1=...", query)
-    return target
+        target = redacted(path) + "?" + _PARAMETERS.sub(r"\1=...", query)
+    elif "=" in target:
+        target = _IN_PATH.sub(r"\1...", target)
+    return _USER.sub(r"\1...@", target) if "@" in target else target

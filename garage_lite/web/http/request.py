@@ -16,6 +16,12 @@ from garage_lite.web.http.response import Connection
 
 NO_REQUEST_ID: Final = "0" * 16
 """Request id for a request that could not be parsed."""
+NOBODY: Final = "-"
+"""The requester of a request that names none."""
+CLIENT_GONE: Final = "client gone"
+BROKEN_OFF: Final = "broken off"
+WRONG_PASSWORD: Final = "WrongPassword"
+"""Notes in the request log. Users' filters match them."""
 
 
 class RequestHead(Protocol):
@@ -42,6 +48,7 @@ class HttpExchange:
 
     __slots__ = (
         "_task",
+        "address",
         "sent_prefix",
         "continued",
         "headers",
@@ -77,7 +84,9 @@ class HttpExchange:
         self.request_id = NO_REQUEST_ID
         self.request: Any = None
         """The service's parsed form of the request, used for error responses."""
-        self.requester = "-"
+        self.address = protocol.address
+        """The client's address for the log. `Endpoint.serve` sets it if it is empty."""
+        self.requester = NOBODY
         """The requester's identity for the log, as far as the service has determined it."""
         self._task = task
 

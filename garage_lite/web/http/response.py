@@ -46,10 +46,17 @@ class HttpResponse:
     """Error code for the request log."""
     deferred_body: Callable[[], Awaitable[bytes]] | None = None
     """Computes the body, which may take a long time. See web/s3/protocol/responses.py."""
+    streamed_bytes: int = 0
+    """How much of `stream` was sent before it failed or the client left."""
 
 
 class Connection(Protocol):
-    """The subset of the connection protocol that is needed to write a response."""
+    """The subset of the connection protocol that is needed to write and log a response."""
+
+    host: str
+    """The peer's address as the socket reports it. Empty for a Unix socket."""
+    address: str
+    """The address of every request's client, once it is known. See `logged_address`."""
 
     @property
     def transport(self) -> asyncio.Transport | None: ...
@@ -133,6 +140,7 @@ async def _send_stream(
         if reply.length not in (None, sent):
             raise InvariantBroken(f"sent {sent} bytes of {reply.length}")
     except BaseException:
+        reply.streamed_bytes = sent
         if connection.transport is not None:  # a lost connection cannot be aborted
             transport.abort()
         raise

@@ -91,6 +91,7 @@ class HttpServer(BoundedServer):
         head = encode_head(reply, keep_alive=False, common=common)
         if connection.transport is not None:
             connection.transport.write(head + reply.body)
+        self._endpoint.log_unparsed(exchange, reply)
         return SentResponse(False)
 
     def pre_shutdown(self) -> None:
@@ -156,6 +157,7 @@ async def open_listener(
     entropy: Entropy,
     *,
     log_requests: bool = True,
+    trusted_proxies: Sequence[str] = (),
     unix_mode: int | None = None,
     certificate: Certificate | None = None,
 ) -> HttpListener:
@@ -167,7 +169,7 @@ async def open_listener(
 
     Raises StartupError, in particular CannotListen if an address cannot be bound.
     """
-    endpoint = Endpoint(service, clock, entropy, log_requests)
+    endpoint = Endpoint(service, clock, entropy, log_requests, trusted_proxies)
     web_server = HttpServer(endpoint)
     listeners: list[asyncio.Server] = []
     try:

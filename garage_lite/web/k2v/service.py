@@ -13,13 +13,14 @@ from garage_lite.core.errors import AccessDenied, KeyExpired, Unavailable
 from garage_lite.core.metrics import Labels, RequestMetrics
 from garage_lite.core.model.cors import HeaderList, allowed, requested, response_headers
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
-from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.request import NOBODY, HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.errors import K2vError, as_k2v_error, bad_request, error_json
 from garage_lite.web.k2v.operations import K2vOperation, find_operation
 from garage_lite.web.s3.auth.permissions import check_permission
 from garage_lite.web.s3.auth.sigv4 import Verifier
+from garage_lite.web.s3.auth.tried_key import tried_key
 from garage_lite.web.s3.dispatch import body_of, verify_signature
 from garage_lite.web.s3.handlers.cors import buckets_named
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -147,6 +148,8 @@ class K2vService:
 
     def error_response(self, error: Exception, exchange: HttpExchange) -> HttpResponse:
         """Return the K2V error response for an exception."""
+        if exchange.requester == NOBODY:
+            exchange.requester = tried_key(exchange, self._context.catalog)
         k2v_error = as_k2v_error(error)
         path = exchange.target.partition("?")[0]
         body = error_json(k2v_error, path, self._context.region)

@@ -9,7 +9,7 @@ from garage_lite.core.model.access.settings import ANONYMOUS_ID
 from garage_lite.web.http.middleware import SERVER, UNKNOWN
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.redaction import SHARE_PATH
-from garage_lite.web.http.request import HttpExchange
+from garage_lite.web.http.request import NOBODY, HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3 import probes
 from garage_lite.web.s3.auth.sigv4 import Verifier
@@ -62,6 +62,7 @@ class S3Service:
             return await serve_link(self._context, exchange)
         try:
             if request.bucket_name in _OTHER_APIS and (other := await self._other_api(request)):
+                self._name_tried_key(exchange)
                 return other
             dispatch = probes.dispatch if exchange.target in probes.PATHS else dispatch_request
             reply = await dispatch(
@@ -74,7 +75,14 @@ class S3Service:
                 )
             return reply
         finally:
-            exchange.requester = request.key_id
+            if (key_id := request.key_id) != NOBODY:
+                exchange.requester = key_id
+
+    def _name_tried_key(self, exchange: HttpExchange) -> None:
+        if exchange.requester == NOBODY:
+            from garage_lite.web.s3.auth.tried_key import tried_key
+
+            exchange.requester = tried_key(exchange, self._context.catalog)
 
     async def _other_api(self, request: S3Request) -> HttpResponse | None:
         if request.bucket_name is None:
@@ -106,6 +114,7 @@ class S3Service:
             from garage_lite.web.s3.links.service import explain
 
             return explain(error, request)
+        self._name_tried_key(exchange)
         s3_error = as_s3_error(error)
         if s3_error.status >= 500 and request and request.key_id != ANONYMOUS_ID:
             s3_error.message = self._context.with_node_names(s3_error.message)

@@ -10,7 +10,7 @@ from garage_lite.core.model.website import CACHE_SECONDS
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.rights import Rights
-from garage_lite.web.http.origin import Environment
+from garage_lite.web.http.origin import Environment, joined
 from garage_lite.web.http.request import HttpExchange
 
 ReadCheck = Callable[[bytes, ObjectVersion | None], bool]
@@ -24,7 +24,7 @@ def read_check(
     if bucket.policy.value is None and bucket.documents.entries.keys() <= {CACHE_SECONDS}:
         return _unrestricted
     # Only a policy's conditions ask about the client.
-    client = bucket.policy.value and environment.client(exchange.protocol, exchange.headers.get)
+    client = bucket.policy.value and environment.client(exchange.protocol, joined(exchange.headers))
     visitor = Principal(Kind.VISITOR, client or None)
     return Rights(catalog, environment.clock, visitor, bucket).may_read
 

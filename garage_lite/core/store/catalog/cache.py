@@ -215,6 +215,11 @@ class CatalogCache:
         """Return whether the key exists, or its deletion is still on record."""
         return access_key_id in self._keys
 
+    def resembles_secret(self, text: str) -> bool:
+        """Return whether `text` contains the start or the end of an access key's secret."""
+        secrets = (key.secret for key in self._keys.values() if key.secret)
+        return any(secret[:6] in text or secret[-6:] in text for secret in secrets)
+
     def buckets(self) -> list[Bucket]:
         """Return all buckets, sorted by id."""
         alive = (bucket for bucket in self._buckets.values() if not bucket.deleted)

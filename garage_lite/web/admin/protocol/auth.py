@@ -42,6 +42,10 @@ class TokenCheck(Enum):
     """Like CACHED, but any scope is enough."""
 
 
+class InvalidToken(AdminError):
+    """A token is unknown, expired or has the wrong secret."""
+
+
 class TokenAuthorizer:
     """Checks bearer tokens on one node."""
 
@@ -81,6 +85,14 @@ class TokenAuthorizer:
                     found = name
         return found
 
+    def name_of(self, headers: Sequence[str]) -> str:
+        """Return the name of the token that the Authorization `headers` try, even with a wrong
+        secret, or "" if there is no such token."""
+        text = headers[0].removeprefix(_BEARER) if headers else ""
+        if (token := self.tokens.claimed_by(text)) is not None:
+            return token.name.value or token.id
+        return self.configured_name(text) or ""
+
     async def check(
         self, headers: Sequence[str], operation: str, need: TokenCheck, address: str | None
     ) -> str:
@@ -111,7 +123,8 @@ class TokenAuthorizer:
             token = await self.tokens.verify(text)
             if token is None:
                 self._rate_limiter.failed(address, now_s)
-                raise AdminError("AccessDenied", "Invalid bearer token")
+                refusal = InvalidToken if name is None else AdminError
+                raise refusal("AccessDenied", "Invalid bearer token")
         if need is not TokenCheck.ANY and not token.allows(operation):
             raise AdminError(
                 "AccessDenied", f"The scope of this token does not include {operation[:100]}"

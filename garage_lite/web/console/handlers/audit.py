@@ -21,6 +21,7 @@ from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import Body
+from garage_lite.web.admin.request_log import ADDRESS
 from garage_lite.web.console.auth.audit import is_audited
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 
@@ -188,7 +189,7 @@ def record(ctx: RequestContext, response: web.StreamResponse) -> None:
         request.method,
         request.path,
         about,
-        request.remote,
+        request.get(ADDRESS, request.remote),
         response.status,
         ctx.audited,
         account=ctx.user_name,

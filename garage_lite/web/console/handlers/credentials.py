@@ -13,10 +13,13 @@ from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded
 from garage_lite.core.text.normalize import composed, plain
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.request_log import ACCOUNT, NOTE
 from garage_lite.web.console.auth.account import PASSWORD_PASSES
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
 from garage_lite.web.console.state.context import SESSION_COOKIE, RequestContext
+from garage_lite.web.http.redaction import HIDDEN
+from garage_lite.web.http.request import WRONG_PASSWORD
 
 log = logging.getLogger(__name__)
 
@@ -59,7 +62,7 @@ class Attempt:
     def __init__(self, ctx: RequestContext, account: Account | None, unknown: str = "") -> None:
         """`unknown` is a typed name that no account has. It is limited like the others."""
         console, request = ctx.console, ctx.request
-        self._console, self._address = console, request.remote
+        self._console, self._request, self._address = console, request, request.remote
         self._name = folded(unknown[:200] or (account.name if account else NODE_ADMIN))
         self._by_name = console.unknown_name_limiter if unknown else console.name_limiter
         sessions = () if unknown else console.account.sessions(account.id if account else "")
@@ -69,7 +72,10 @@ class Attempt:
             self._name == NODE_ADMIN and is_local_client(self._address, request.headers)
         )
         self.is_allowed = not self.wait_seconds()
+        # A name that no account has may be a password that was typed into the wrong field.
+        request[ACCOUNT] = HIDDEN if unknown else account.name if account else NODE_ADMIN
         if self.is_allowed:
+            request[NOTE] = WRONG_PASSWORD
             console.rate_limiter.failed(self._address, console.now_s)
             self._by_name.failed(self._name, console.now_s)
 
@@ -80,6 +86,7 @@ class Attempt:
 
     def succeeded(self) -> None:
         """Earlier failures stay, or a member could clear them between guesses by logging in."""
+        self._request.pop(NOTE, None)
         self._by_name.undo(self._name)
         self._console.rate_limiter.undo(self._address)
         if self._name == NODE_ADMIN and self._console.account.second_factor is None:

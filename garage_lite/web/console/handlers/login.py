@@ -20,6 +20,7 @@ from aiohttp import web
 
 from garage_lite.core.model.accounts import NODE_ADMIN, Account, folded, typed_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.request_log import ACCOUNT, NOTE
 from garage_lite.web.console.auth.sessions import AGE_SECONDS_MAX, REMEMBERED_AGE_SECONDS_MAX
 from garage_lite.web.console.handlers.credentials import (
     Attempt,
@@ -79,10 +80,12 @@ async def log_in(ctx: RequestContext) -> web.StreamResponse:
         return _refused(ctx, name, remember, attempt)
     if "ticket" in fields:
         if not _has_ticket(ctx, account, fields["ticket"]):
+            ctx.request[NOTE] = "LoginExpired"
             return form(above=notice(ctx.t("welcome.too_late"), "bad"), status=403)
     elif not await is_password(ctx, account, fields.get("password", "")):
         return _refused(ctx, name, remember, attempt)
     if account is not None and not account.is_active:
+        ctx.request[NOTE] = "AccountDisabled"
         return form(above=notice(ctx.t("welcome.disabled"), "bad"), status=403)
     if second_factor_of(ctx, account) is not None:
         if "code" not in fields:
@@ -147,6 +150,7 @@ async def start_session(
     if ctx.session is not None:
         await ctx.console.account.end_session(ctx.session.id)
     ctx.session, ctx.account = ctx.console.account.session(token), account
+    ctx.request[ACCOUNT] = ctx.user_name
     response.set_cookie(
         SESSION_COOKIE,
         token,

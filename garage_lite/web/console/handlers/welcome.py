@@ -14,6 +14,7 @@ from garage_lite.core.errors import NoSuchAccount
 from garage_lite.core.model.accounts import Account
 from garage_lite.core.text.passwords import LENGTH_MIN, password_problem
 from garage_lite.web.admin.handlers.accounts import WELCOME_PATH
+from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
 from garage_lite.web.console.handlers.credentials import (
     hash_password,
     require_accounts,
@@ -64,6 +65,7 @@ async def _invited(ctx: RequestContext) -> Account | web.Response:
         return _refusal(ctx, pause_notice(ctx, wait), 429)
     account = ctx.node.admin.accounts.invited(ctx.request.query.get("code", ""))
     if account is None:
+        ctx.request[NOTE] = WRONG_CODE
         console.rate_limiter.failed(address, console.now_s)
         return _refusal(ctx, notice(ctx.t("welcome.invalid"), "bad"), 404)
     invitation = account.settings.get("invitation")

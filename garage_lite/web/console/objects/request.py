@@ -22,9 +22,11 @@ from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request, cause_of
+from garage_lite.web.admin.request_log import NOTE, STREAMED
 from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.state.context import Handler, RequestContext, as_json
 from garage_lite.web.console.state.rights import principal_of
+from garage_lite.web.http.request import BROKEN_OFF
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error, error_headers
 
 log = logging.getLogger(__name__)
@@ -48,6 +50,7 @@ def object_handler(handler: Handler) -> Handler:
             shown = dict(AdminError(s3_error.code, s3_error.message, cause).as_json())
             if isinstance(error, AccountQuotaExceeded):
                 shown["advice"] = error.advice
+            ctx.request[NOTE] = s3_error.code
             response = as_json(shown, s3_error.status)
             response.headers.update(error_headers(s3_error))
         finally:
@@ -117,7 +120,7 @@ async def send_all(
     If that fails midway, the connection is aborted, so that the client cannot mistake a truncated
     body for a complete one. Only a failure of `content` is logged: browsers cancel downloads often.
     """
-    request, stall = ctx.request, None
+    request, stall, sent = ctx.request, None, 0
     try:
         async with aclosing(content) as chunks:  # type: ignore[type-var]
             await response.prepare(request)
@@ -125,6 +128,7 @@ async def send_all(
                 async with asyncio.timeout(STALL_SECONDS_MAX) as stall:
                     await response.write(chunk)
                 ctx.node.history.console_requests.sent_bytes += len(chunk)
+                sent += len(chunk)
         await response.write_eof()
     except BaseException as error:
         has_stalled = stall is not None and stall.expired()
@@ -133,7 +137,10 @@ async def send_all(
             request.transport.abort()
         if isinstance(error, Exception):
             if not is_cancelled:
+                request[NOTE] = BROKEN_OFF
                 log.exception("%s %s was aborted", request.method, request.path)
             raise ConnectionResetError("the response was interrupted") from error
         raise
+    finally:
+        request[STREAMED] = response.status, sent
     return response

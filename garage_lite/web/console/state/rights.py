@@ -7,12 +7,12 @@ from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
 from garage_lite.core.tasks import yielding
 from garage_lite.web.console.state.context import RequestContext
-from garage_lite.web.http.origin import Environment
+from garage_lite.web.http.origin import Environment, joined
 
 
 def principal_of(ctx: RequestContext) -> Principal:
     environment = Environment(ctx.console.clock, ctx.node.s3.settings.trusted_proxies)
-    client = environment.client(ctx.request, ctx.request.headers.get)
+    client = environment.client(ctx.request, joined(ctx.request.headers))
     return Principal.of_user(ctx.account_id, client)
 
 

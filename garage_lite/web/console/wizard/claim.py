@@ -13,6 +13,7 @@ from aiohttp import web
 
 from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
 from garage_lite.web.admin.protocol.errors import AdminError
+from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
@@ -41,6 +42,7 @@ async def claim(ctx: RequestContext) -> web.StreamResponse:
     if wait:
         return _form(ctx, wait=wait, updates=updates)
     if not console.account.is_setup_code(fields.get("code", "")):
+        request[NOTE] = WRONG_CODE
         console.rate_limiter.failed(request.remote, console.now_s)
         wait = console.rate_limiter.wait_seconds(request.remote, console.now_s)
         left = console.rate_limiter.remaining(request.remote, console.now_s)

@@ -6,6 +6,7 @@ mismatch        the error for a wrong signature, with a likely cause
 sigv2           Signature Version 2, in a header or a presigned URL
 signer          signs outgoing requests and presigned URLs
 post_signature  signatures of POST forms
+tried_key       names the key of a refused request, for the log
 post_policy     policies of POST forms
 lock_headers    the Object Lock headers of requests
 actions         the rules of every S3 operation

@@ -15,6 +15,7 @@ from urllib.parse import parse_qs
 
 from garage_lite.core.limits import KIB
 from garage_lite.core.store.share_links import ShareLink, password_bytes
+from garage_lite.web.http.request import WRONG_PASSWORD
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
@@ -73,7 +74,9 @@ async def check(visit: Visit) -> HttpResponse:
         limiter.failed(source, now_s)
     typed = password_bytes(fields.get("password", [""])[0])
     if not await state.hasher.matches(typed, link.password_hash):
-        return form(visit, "links.wrong_password")
+        refusal = form(visit, "links.wrong_password")
+        refusal.error_code = WRONG_PASSWORD
+        return refusal
     for limiter, source in limits:
         limiter.undo(source)
     location = f"?{PROOF}={_proof(link, clock.now_ms() + PROOF_MS)}"
