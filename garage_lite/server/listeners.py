@@ -23,8 +23,10 @@ from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.core.tasks import in_background
+from garage_lite.core.workers import key_uses
 from garage_lite.core.workers.loop_lag import LoopLag
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
@@ -125,6 +127,7 @@ async def open_listeners(
         if not node.platform.is_trial_restore:
             await stop.enter_async_context(in_background(deliver_events(admin)))
         await stop.enter_async_context(in_background(watch_smart(node.disks, console.privileged)))
+        await stop.enter_async_context(_saving_key_uses(node, admin))
         _serve_peers(node, mesh, https, source, admin)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
         name, clock, entropy = node.key.node.hex()[:16], node.platform.clock, node.platform.entropy
@@ -186,6 +189,15 @@ def _serve_peers(
     node.cluster.endpoints.serve(JSON_API, handler)
     node.cluster.endpoints.serve(HTTPS_PEER, partial(answer_peer, https))
     node.cluster.endpoints.serve(DIAL_BACK, DialBack(mesh.connector).handle)
+    node.cluster.endpoints.serve(key_uses.LAST_USE, admin.key_uses.answer)
+
+
+def _saving_key_uses(
+    node: Node, admin: AdminContext
+) -> contextlib.AbstractAsyncContextManager[None]:
+    files = JobFiles(node.monitored_files, f"{node.config.metadata_dir}/{key_uses.DIRECTORY}")
+    commits = node.metadata.commits
+    return admin.key_uses.saving(files, admin.clock, node.catalog.key, lambda: commits.records)
 
 
 def _start_port_mapping(stop: contextlib.AsyncExitStack, admin: AdminContext) -> None:
@@ -237,7 +249,7 @@ async def _open_client_listeners(
         await serve(SiteService(_site_context(node)), "s3_web", "web", address, UNIX_SOCKET_MODE)
         log.info("Websites are served on %s", address)
     if config.k2v_api is not None:
-        await serve(_k2v_service(node), "k2v_api", "api_k2v", config.k2v_api.api_bind_addr)
+        await serve(_k2v_service(node, s3), "k2v_api", "api_k2v", config.k2v_api.api_bind_addr)
         stop.callback(node.k2v.end_polls)
         log.info("K2V API listens on %s", config.k2v_api.api_bind_addr)
 
@@ -419,6 +431,7 @@ def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instrum
         ),
         links=LinkState(admin.settings, node.key.node, admin.access.tokens.hasher),
         calendar=node.lifecycle.calendar,
+        key_uses=admin.key_uses.latest,
         with_node_names=partial(with_node_names, admin),
         metrics=metrics if s3.public_metrics and admin.access.metrics_open else None,
         is_ready=lambda: health(admin).status != "unavailable",
@@ -426,7 +439,7 @@ def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instrum
     )
 
 
-def _k2v_service(node: Node) -> Service:
+def _k2v_service(node: Node, s3: S3Context) -> Service:
     from garage_lite.web.k2v.context import K2vContext
     from garage_lite.web.k2v.service import K2vService
 
@@ -436,6 +449,7 @@ def _k2v_service(node: Node) -> Service:
         clock=node.platform.clock,
         region=node.config.s3_api.s3_region,
         strict_region=node.config.s3_api.strict_region,
+        key_uses=s3.key_uses,
         has_layout=lambda: node.layout.ready,
     )
     return K2vService(context)

@@ -20,5 +20,7 @@ class K2vContext:
     region: str
     strict_region: bool = False
     """Whether signatures for another region are rejected."""
+    key_uses: dict[str, tuple[int, str]] = field(default_factory=dict, kw_only=True)
+    """Receives the time and address of each key's last request. See core/workers/key_uses.py."""
     has_layout: Callable[[], bool] = field(kw_only=True)
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""

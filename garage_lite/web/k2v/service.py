@@ -47,6 +47,7 @@ class K2vService:
         request = exchange.request = S3Request(
             exchange.method, exchange.target, exchange.headers, None
         )
+        request.address = exchange.address
         if request.method == "OPTIONS":
             return await self._preflight(request)
         try:
@@ -104,6 +105,7 @@ class K2vService:
         if verified is None:
             raise AccessDenied("Access Denied. Anonymous requests are not allowed.")
         request.verified = verified
+        self._context.key_uses[verified.key.id] = now_us, request.address
         if request.access_key.expired(now_us // 1000):
             raise KeyExpired
         if verified.key.account:

@@ -253,6 +253,8 @@ def authenticate(context: S3Context, verifier: Verifier, request: S3Request) -> 
     verified = verify_signature(verifier, request, now_us // 1_000_000)
     if verified is None:
         verified = _anonymous(context, request)
+    else:
+        context.key_uses[verified.key.id] = now_us, request.address
     request.verified = verified
     request.operation = find_operation(
         request.method, request.scope, request.query, request.headers

@@ -54,7 +54,7 @@ class S3Service:
             settings.root_domain,
             settings.more_root_domains,
         )
-        request.request_id = exchange.request_id
+        request.request_id, request.address = exchange.request_id, exchange.address
         request.connection, request.environment = exchange.protocol, self._environment
         if request.bucket_name == _SHARE_BUCKET and request.host_bucket is None:
             from garage_lite.web.s3.links.service import serve_link

@@ -31,6 +31,7 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.workers.bucket_jobs import BucketJobs
+from garage_lite.core.workers.key_uses import KeyUses
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
@@ -225,6 +226,7 @@ class AdminContext:
     """Returns the current text of the configuration file, or "" if there is none. May block on disk
     I/O."""
     last_results: LastResults = field(default_factory=LastResults)
+    key_uses: KeyUses = field(default_factory=KeyUses)
 
     @property
     def settings(self) -> SharedSettings:

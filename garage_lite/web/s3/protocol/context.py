@@ -60,6 +60,8 @@ class S3Context:
     has_layout: Callable[[], bool] = field(kw_only=True)
     """Returns whether a layout has been applied. Without one, nothing can be stored or read."""
     links: LinkState = field(kw_only=True)
+    key_uses: dict[str, tuple[int, str]] = field(default_factory=dict, kw_only=True)
+    """Receives the time and address of each key's last request. See core/workers/key_uses.py."""
     with_node_names: Callable[[str], str] = field(default=str, kw_only=True)
     """Adds the names of the nodes that an error message mentions."""
     is_ready: Callable[[], bool] = lambda: False

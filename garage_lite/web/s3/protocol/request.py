@@ -84,6 +84,7 @@ class S3Request:
     __slots__ = (
         "_repeated",
         "acl",
+        "address",
         "body",
         "bucket",
         "bucket_name",
@@ -113,6 +114,8 @@ class S3Request:
     operation: S3Operation
     body: IncomingBody
     request_id: str
+    address: str
+    """The client's address, as the request log shows it."""
     identity: Identity | None
     """Set if the key has an account or an identity policy, or a policy has variables."""
     by_policy: bool
