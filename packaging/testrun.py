@@ -115,6 +115,7 @@ REQUIREMENTS: Final = {
     ),
     "slow": Requirements(
         {
+            "fail2ban-regex": "fail2ban",
             "lego": "lego",
             "pebble": "pebble",
             "runc": "runc",

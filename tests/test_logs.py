@@ -64,6 +64,20 @@ def test_nobody_forges_a_line(nasty: str) -> None:
     assert not re.search(r"[\x00-\x1f\x7f-\x9f]", line)
 
 
+@pytest.mark.parametrize("form", [LineFormat(colour=False), JournaldFormat(), JsonFormat()])
+def test_no_format_has_a_unicode_line_break_or_reverses_the_text(form: PlainFormat) -> None:
+    nasty = "é\u2028\u2029\x85\x9b\u202e\u2066"
+    for line in (form.format(record(nasty)), form.line(0, "INFO", "a", nasty)):
+        assert line.isprintable() and "é\\u2028" in line
+    assert json.loads(JsonFormat().format(record(nasty)))["message"] == nasty
+
+
+@pytest.mark.parametrize("filler", ["𝄞", "\x01", "\udcff"])
+def test_journald_never_has_to_split_a_line(filler: str) -> None:
+    line = JournaldFormat().format(record(f"start{filler * 20_000}end"))
+    assert len(line.encode()) < 48 * 1024 and "start" in line and line.endswith("end")
+
+
 def test_an_exception_stays_on_its_line() -> None:
     try:
         raise ValueError("why\nnot")

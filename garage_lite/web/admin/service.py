@@ -51,6 +51,7 @@ from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE
+from garage_lite.web.http.response import has_left as connection_has_left
 from garage_lite.web.http.server import listen
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.i18n import request_language
@@ -402,7 +403,7 @@ UNIX_SOCKET_MODE: Final = 0o220
 
 def has_left(request: web.BaseRequest) -> bool:
     """Return whether the client's connection has ended, as after a cancelled transfer."""
-    return request.transport is None or request.transport.is_closing()
+    return connection_has_left(cast(BoundedConnection, request.protocol))
 
 
 class AdminServer(BoundedServer):

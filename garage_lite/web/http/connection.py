@@ -300,8 +300,8 @@ class HttpConnection(StrictConnection):
         request: Any = self._current_request
         if request is not None and not request.payload.is_eof():
             self.abort_body(request.payload)
-        elif self.transport is not None:
-            self.transport.close()
+        elif self.transport is not None and not self.transport.is_closing():
+            self.transport.close()  # asyncio's TLS transport can't be aborted after a second close
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._stop_awaiting_body()

@@ -107,8 +107,8 @@ class PlainHttpConnection(PlainConnection):
     def _on_half_close(self) -> None:
         if self._serving and not self._body.is_eof():
             self._body.set_exception(IncompleteBody())
-        elif self.transport is not None:
-            self.transport.close()
+        elif self.transport is not None and not self.transport.is_closing():
+            self.transport.close()  # asyncio's TLS transport can't be aborted after a second close
 
 
 class _Head(NamedTuple):

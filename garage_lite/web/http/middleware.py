@@ -22,7 +22,7 @@ from garage_lite.logs import batching_handler
 from garage_lite.web.http.origin import Environment
 from garage_lite.web.http.redaction import HIDDEN, redacted
 from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE, HttpExchange, SentResponse
-from garage_lite.web.http.response import HttpResponse, send, send_rest
+from garage_lite.web.http.response import HttpResponse, has_left, send, send_rest
 
 log: Final = logging.getLogger(__name__)
 
@@ -179,7 +179,7 @@ class Endpoint:
 
         Raises `error` if it only says that the client has gone.
         """
-        if isinstance(error, ConnectionError) and _has_left(exchange):
+        if isinstance(error, ConnectionError) and has_left(exchange.protocol):
             raise error
         reply = self.service.error_response(error, exchange)
         if isinstance(error, NodeError):
@@ -187,11 +187,6 @@ class Endpoint:
         elif reply.status == 500:
             log.error("request %s failed", exchange.request_id, exc_info=error)
         return reply
-
-
-def _has_left(exchange: HttpExchange) -> bool:
-    transport = exchange.protocol.transport
-    return transport is None or transport.is_closing()
 
 
 def _interruption(error: BaseException, exchange: HttpExchange) -> str:

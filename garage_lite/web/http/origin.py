@@ -84,7 +84,7 @@ class Environment:
         address, trusted = self._of_hop(host) if host else (UNIX, self._trusts_unix)
         if not trusted:
             connection.address = address or UNKNOWN_ADDRESS
-        elif hops := ",".join(headers.getall("X-Forwarded-For", ())):
+        elif hops := joined(headers)("x-forwarded-for"):
             address = self._forwarded(hops)
         return address or UNKNOWN_ADDRESS
 

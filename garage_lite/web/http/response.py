@@ -57,6 +57,9 @@ class Connection(Protocol):
     """The peer's address as the socket reports it. Empty for a Unix socket."""
     address: str
     """The address of every request's client, once it is known. See `logged_address`."""
+    raw_transport: asyncio.BaseTransport | None
+    """The socket's own transport. With TLS, `transport` learns of its failure only in a later
+    iteration of the event loop, and asyncio logs a warning for writes in between."""
 
     @property
     def transport(self) -> asyncio.Transport | None: ...
@@ -147,6 +150,12 @@ async def _send_stream(
     return sent
 
 
+def has_left(connection: Connection) -> bool:
+    """Return whether the client's connection has ended, as after a cancelled transfer."""
+    transport, raw = connection.transport, connection.raw_transport
+    return transport is None or transport.is_closing() or (raw is not None and raw.is_closing())
+
+
 async def drain(connection: Connection) -> None:
     """Wait until the client has read most of the buffered data.
 
@@ -154,7 +163,7 @@ async def drain(connection: Connection) -> None:
     """
     transport = connection.transport
     if transport is not None and not connection.writing_paused:
-        if transport.is_closing():
+        if transport.is_closing() or (connection.raw_transport or transport).is_closing():
             raise ConnectionResetError("the client disconnected")
         return
     try:

@@ -16,6 +16,16 @@ def test_the_line_of_a_request() -> None:
     assert line("/b/k", "client gone").endswith("request 00FF client gone")
 
 
+def test_the_address_follows_the_released_fields() -> None:
+    logged = request_line("GET", "/b/k", 200, 5, 1_250, "key", "GK1", "00FF", "Code", "::1")
+    assert logged == f"{line('/b/k', 'Code')} from ::1"
+
+
+def test_a_target_is_one_word_of_bounded_length() -> None:
+    assert line("/a 403 b").split()[1] == "/a\\x20403\\x20b"
+    assert len(line("/" + "é" * 9000)) < 4200
+
+
 @pytest.mark.parametrize(
     ("target", "shown"),
     [
@@ -49,6 +59,11 @@ TOKEN = "abcdefghijklmnopqrstuvwxyz"
         *(f"/b/k?{name}={TOKEN}" for name in ("%58-Amz-Signature", "X%2DAmz-Signature")),
         *(f"/b/k?{name}={TOKEN}" for name in ("Signatur%65", "%53ignature")),
         f"/b/k%3FX-Amz-Signature%3D{TOKEN}",
+        f"/b/k%3FX-Amz-Security-Token%3D{TOKEN}",
+        *(f"/b/k{name}={TOKEN}" for name in ("&X-Amz-Signature", "%3Faccess", ";code", "#code")),
+        *(f"/b/k?{name}={TOKEN}" for name in ("access_token", "secretAccessKey", "secret")),
+        f"/b/k?x-amz-server-side-encryption-customer-key={TOKEN}",
+        f"http://user:{TOKEN}@host/b/k",
     ],
 )
 def test_no_spelling_of_a_secret_is_logged(target: str) -> None:
@@ -56,7 +71,14 @@ def test_no_spelling_of_a_secret_is_logged(target: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "target", ["/b/my_s/k", "/b/_s/k", "/b/_static/" + TOKEN, "/b/a%20b=c?d=e"]
+    "target",
+    [
+        "/b/my_s/k",
+        "/b/_s/k",
+        "/b/_static/" + TOKEN,
+        "/b/a%20b=c?d=e",
+        "/b/code=1/a@b?continuation-token=c",
+    ],
 )
 def test_other_names_are_logged_in_full(target: str) -> None:
     assert line(target).split()[1] == target

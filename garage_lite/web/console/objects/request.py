@@ -125,6 +125,8 @@ async def send_all(
         async with aclosing(content) as chunks:  # type: ignore[type-var]
             await response.prepare(request)
             async for chunk in chunks:
+                if has_left(request):
+                    raise ConnectionResetError("the client disconnected")
                 async with asyncio.timeout(STALL_SECONDS_MAX) as stall:
                     await response.write(chunk)
                 ctx.node.history.console_requests.sent_bytes += len(chunk)

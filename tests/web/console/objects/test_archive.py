@@ -79,7 +79,9 @@ async def test_a_download_whose_headers_cannot_be_sent_releases_the_file(w):
     version = await w.put(b"big", pattern(9000))
     content = await w.objects.read(w.bucket.id, version, 0, version.size)
     assert w.budget.reservation_count > 0
-    ctx = SimpleNamespace(request=SimpleNamespace(transport=None))
+    protocol = SimpleNamespace(transport=None, raw_transport=None)
+    request = type("Request", (dict,), {"transport": None, "protocol": protocol})()
+    ctx = SimpleNamespace(request=request)
     with pytest.raises(ConnectionResetError):
-        await send_all(ctx, SimpleNamespace(prepare=prepare), content)
+        await send_all(ctx, SimpleNamespace(prepare=prepare, status=200), content)
     await released(w)
