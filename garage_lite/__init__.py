@@ -17,6 +17,7 @@ This module defines only the version and the feature list.
     server/        a configured node as a process
     appliance/     a node that is set up in the browser
     privileged/    the appliance's root service for disks, clock, Wi-Fi and upgrades
+    outgoing/      the HTTP client, with the proxy and the private certificate authority
     updates/       signed updates with rollback
     cli/           the command-line interface
 """

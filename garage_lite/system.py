@@ -100,8 +100,7 @@ def _before_2038(seconds: int) -> int:
 def find_certificate_authorities() -> None:
     """Point OpenSSL, and the programs that this process starts, to the system's CA bundle.
 
-    The single file contains Debian's OpenSSL, which looks only in /usr/lib/ssl. Call this before
-    importing aiohttp, which creates its default TLS context on import.
+    The single file contains Debian's OpenSSL, which looks only in /usr/lib/ssl.
     """
     if "SSL_CERT_FILE" in os.environ or "SSL_CERT_DIR" in os.environ:
         return

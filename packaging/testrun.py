@@ -119,6 +119,7 @@ REQUIREMENTS: Final = {
             "lego": "lego",
             "pebble": "pebble",
             "runc": "runc",
+            "tinyproxy": "tinyproxy-bin",
             "umoci": "umoci",
         },
         from_conda=(environment.HELM,),

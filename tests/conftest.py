@@ -50,6 +50,10 @@ os.environ["GARAGE_LITE_LEGO"] = "/nonexistent/lego"
 # No test may ask this machine's router. Nodes behind tests/cluster/home_router.py turn it on again.
 os.environ["GARAGE_LITE_ROUTER"] = "off"
 
+# No test may use a proxy or an authority that is set for this machine's own node.
+for _name in [name for name in os.environ if name.startswith("GARAGE_OUTGOING_")]:
+    del os.environ[_name]
+
 # Loading the public certificate authorities would be a sixth of each node's start.
 process.NODE_ENVIRONMENT["SSL_CERT_FILE"] = os.devnull
 

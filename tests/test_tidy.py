@@ -48,6 +48,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.cluster",),
     ("core.store",),
     ("core.workers",),
+    ("outgoing",),
     ("updates",),
     ("privileged", "units", "systemd", "console_files"),
     ("log_targets",),
@@ -80,12 +81,21 @@ BANNED_IN_PURE = {
 }  # fmt: skip
 
 IO_MODULES: dict[str, tuple[str, ...]] = {
-    "aiohttp": ("web", "services", "node", "server.discovery", "server.https", "server.otlp"),
+    "aiohttp": (
+        "web",
+        "services",
+        "node",
+        "outgoing",
+        "server.discovery",
+        "server.https",
+        "server.otlp",
+    ),
     "fcntl": ("core.disk.fs.lock", "core.disk.fs.files"),
     "mmap": ("core.disk.fs.files", "core.optional"),
     "multiprocessing": (),
     "os": (
         "core.optional",
+        "outgoing.trust",
         "server.cached_keys",
         "services.backup.host",
         "services.export.folder",
@@ -119,12 +129,13 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "systemd",
         "web.http.server",
         "services.alerts.mail",
-        "services.dynamic_dns.client",
+        "outgoing.client",
         "services.certificates.cname",
         "services.certificates.probe",
     ),
     "ssl": (
-        "server.authorities",
+        "outgoing",
+        "services.alerts.mail",
         "server.discovery",
         "web.http.tls",
         "services.certificates.probe",
@@ -143,6 +154,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "core.disk.pack.appender",
         "core.executor",
         "core.store.password_hash",
+        "outgoing.trust",
         "privileged.server",
     ),
     "time": ("core.optional", "system"),
@@ -313,6 +325,22 @@ def test_only_named_modules_do_io() -> None:
         if name in IO_MODULES and not within(module.name, IO_MODULES[name])
     ]
     assert not bad
+
+
+OWN_CLIENT = re.compile(
+    r"\b(ClientSession|TCPConnector|aiohttp\.request|create_default_context)\("
+    r"|\b(urllib\.request|http\.client|PROTOCOL_TLS_CLIENT)\b|\bssl\.[\w.]+ = "
+)
+
+
+def test_only_one_package_makes_http_clients_and_their_tls_contexts() -> None:
+    """Any other client would ignore the proxy and the private certificate authority."""
+    found = {m.name for m in modules() if OWN_CLIENT.search(m.path.read_text())}
+    # The last two never complete a connection with their contexts.
+    assert found == {
+        *("outgoing.client", "outgoing.trust"),
+        *("services.certificates.probe", "web.http.tls"),
+    }
 
 
 OPTIONAL_NAMES = re.compile(

@@ -41,6 +41,7 @@ from garage_lite.appliance.settings import SettingsFile, appliance_flags
 from garage_lite.appliance.setup_notice import publishing_setup_notice
 from garage_lite.config import Config, load
 from garage_lite.config.joined import joined_path
+from garage_lite.config.outgoing import settings_of_file
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.config.secret_files import RPC_SECRET_BYTES, write_secret
@@ -64,6 +65,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
+from garage_lite.outgoing.settings import use_settings
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET, Refused
 from garage_lite.server.auto_update import taking_updates
@@ -77,7 +79,7 @@ from garage_lite.server.main import (
 from garage_lite.server.restarts import restart_when_writable
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
-from garage_lite.system import SystemClock, SystemEntropy, systemd_notifier
+from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_notifier
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
@@ -120,6 +122,11 @@ class ApplianceOptions:
 def run_appliance(options: ApplianceOptions) -> int:
     """Run until SIGTERM or SIGINT and return the exit status. Errors are printed to stderr."""
     tune_interpreter()
+    # Alerts and a restore connect to other servers while no node runs.
+    try:
+        use_settings(settings_of_file(f"{options.directory}/{CONFIG_NAME}", environment()))
+    except ConfigError as error:
+        log.error("%s", error.message)  # the console shows it when the node fails to start
     try:
         with explaining(options.directory):
             return asyncio.run(_run(options))

@@ -15,6 +15,7 @@ key, the problem and the allowed values. This package never opens a data directo
     kubernetes      location and credentials of the Kubernetes API inside a pod
     minio           the MINIO_* variables of a node with a volume
     minio_addresses those of them that name public addresses
+    outgoing        the proxy and the certificate authority for outgoing connections
     paths           `~` and stray blanks in paths
     secret_files    secrets from flags, the environment and files with mode 0600
     volume          one directory for the configuration and the data, as in the container image
@@ -53,6 +54,7 @@ from garage_lite.core.ports import Entropy
 from garage_lite.core.text.documents import line_of_key
 from garage_lite.core.text.normalize import TextError
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
+from garage_lite.outgoing.settings import Proxy
 
 if TYPE_CHECKING:
     from garage_lite.core.model.cors import CorsDocument
@@ -193,6 +195,10 @@ class Config:
     bootstrap_peers: tuple[Peer, ...] = ()
     allow_world_readable_secrets: bool = False
     allow_punycode: bool = False
+    outgoing_ca_file: str | None = None
+    outgoing_proxy: Proxy | None = None
+    outgoing_no_proxy: tuple[str, ...] | None = None
+    """These three are without their environment variables, which config/outgoing.py adds."""
     k2v_api: K2vApiConfig | None = None
     s3_web: S3WebConfig | None = None
     admin: AdminConfig = AdminConfig()

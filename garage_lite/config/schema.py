@@ -27,6 +27,7 @@ from garage_lite.core.wire.address import (
     parse_tcp_address,
     without_scheme,
 )
+from garage_lite.outgoing.settings import parse_exception, parse_proxy
 from garage_lite.units import parse_duration_ms, parse_size
 
 BLOCK_BYTES_MIN: Final = 4 * KIB
@@ -190,6 +191,11 @@ def _proxies(raw: Any) -> tuple[str, ...]:
                 f'expected an IP address, a network or "unix", got {entry!r}'
             ) from None
     return entries
+
+
+def _proxy_exceptions(raw: Any) -> tuple[str, ...]:
+    entries = raw.replace(",", " ").split() if isinstance(raw, str) else _strings(raw)
+    return tuple(parse_exception(plain(entry)) for entry in entries)
 
 
 def _integer(low: int, high: int) -> Callable[[Any], int]:
@@ -435,6 +441,24 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
         _bool, "accept files with secrets that are more open than mode 0600, and leave their modes"
     ),
     "allow_punycode": Key(_bool, "accept bucket names that begin with `xn--`"),
+    "outgoing_ca_file": Key(
+        _path,
+        "a PEM or DER file with private certificate authorities, which the node, commands and lego"
+        " trust for HTTPS and mail, besides those of the system or of `SSL_CERT_FILE`",
+    ),
+    "outgoing_proxy": Key(
+        lambda raw: parse_proxy(_string(raw)),
+        "`http://[USER:PASSWORD@]HOST:PORT`, the proxy for HTTP requests of the node, commands and"
+        " lego. Loopback, link-local and `.local` addresses, mail, other nodes, Kubernetes, the"
+        " router and checks of the box's own address bypass it. Without it, only lego and"
+        " `update URL` follow `HTTPS_PROXY`",
+    ),
+    "outgoing_no_proxy": Key(
+        _proxy_exceptions,
+        'more domains and networks that bypass the proxy, such as `["lan", "10.0.0.0/8"]`; by'
+        " default those of `NO_PROXY`. The proxy resolves names, so a network matches only URLs"
+        " with an IP address",
+    ),
 }
 
 _TLS_KEYS: Final[Mapping[str, Key]] = {

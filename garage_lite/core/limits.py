@@ -191,7 +191,8 @@ MEMORY_KEPT: Final = 88 * MIB
 MEMORY_GARBAGE: Final = 8 * MIB
 """Growth above MEMORY_KEPT after which unreachable reference cycles are collected at once."""
 MEMORY_BASE: Final = 38 * MIB
-"""The interpreter, libraries and server. An idle cluster node uses 37 MiB."""
+"""The interpreter, libraries and server. An idle node run from source exceeds this share, with 51
+MiB of anonymous memory, so the budget holds only while the other shares are not all full."""
 MEMORY_BODY_BUFFERS: Final = 20 * MIB
 """Blocks being received from or sent to clients, in total."""
 MEMORY_ROW_CACHE: Final = 256 * KIB

@@ -3,7 +3,7 @@
 Once a minute the node publishes its address, reads the other nodes' addresses and passes them to
 the mesh, which dials them. If a registry fails, the failure is logged and the next round retries.
 Meanwhile the mesh uses the addresses that it has. The requests are built in
-core/wire/discovery/catalogs.py. aiohttp is imported only when a registry is queried.
+core/wire/discovery/catalogs.py.
 """
 
 from __future__ import annotations
@@ -37,7 +37,15 @@ from garage_lite.core.wire.discovery.catalogs import (
     read_consul,
     read_kubernetes,
 )
-from garage_lite.web.http.tls import client_context
+from garage_lite.outgoing.client import (
+    SHORT_SECONDS,
+    Route,
+    configured_route,
+    direct_route,
+    new_session,
+)
+from garage_lite.outgoing.failures import FAILURES, describe_failure, without_secrets
+from garage_lite.outgoing.trust import own_context
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -45,7 +53,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 ROUND_SECONDS: Final = 60.0
-CALL_SECONDS: Final = 10.0
 STOP_SECONDS: Final = 3.0
 RESPONSE_BYTES_MAX: Final = MIB
 TOKEN_BYTES_MAX: Final = 64 * KIB
@@ -81,20 +88,27 @@ class HttpClient:
     url: str
     context: ssl.SSLContext | None = None
     headers: Callable[[], dict[str, str]] = dict
+    route: Route = configured_route
 
     async def call(self, request: HttpCall, allow_404: bool = False) -> Any:
         """Send a request and return the response's JSON.
 
         Return None if the body is empty, or if the status is 404 and `allow_404` is set.
         """
-        import aiohttp
-
-        timeout = aiohttp.ClientTimeout(total=CALL_SECONDS)
+        server = without_secrets(self.url)
         try:
-            async with aiohttp.ClientSession(timeout=timeout, headers=self.headers()) as session:
+            headers = self.headers()
+        except (OSError, ValueError) as error:
+            raise DirectoryFailed(f"{server}: {error}") from error
+        try:
+            async with new_session(
+                SHORT_SECONDS, route=self.route, context=self.context, headers=headers
+            ) as session:
                 return await self._call(session, request, allow_404)
-        except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-            raise DirectoryFailed(f"{self.url}: {str(error) or type(error).__name__}") from error
+        except (json.JSONDecodeError, UnicodeDecodeError) as error:
+            raise DirectoryFailed(f"{server}: {error}") from error
+        except (*FAILURES, ValueError) as error:
+            raise DirectoryFailed(describe_failure(server, error)) from None
 
     async def _call(self, session: ClientSession, request: HttpCall, allow_404: bool) -> Any:
         body = None if request.body is None else json.dumps(request.body).encode()
@@ -104,7 +118,6 @@ class HttpClient:
             self.url + request.path,
             data=body,
             headers=headers,
-            ssl=True if self.context is None else self.context,
             allow_redirects=False,
         ) as response:
             content = await response.content.read(RESPONSE_BYTES_MAX + 1)
@@ -112,11 +125,12 @@ class HttpClient:
                 content += more
             if response.status == 404 and allow_404:
                 return None
+            where = without_secrets(self.url) + request.path
             if not 200 <= response.status < 300:
                 excerpt = content[:200].decode("utf-8", "replace")
-                raise DirectoryFailed(f"{self.url}{request.path}: {response.status} {excerpt}")
+                raise DirectoryFailed(f"{where}: {response.status} {excerpt}")
             if len(content) > RESPONSE_BYTES_MAX:
-                raise DirectoryFailed(f"{self.url}{request.path}: the answer is too long")
+                raise DirectoryFailed(f"{where}: the answer is too long")
             return json.loads(content) if content.strip() else None
 
 
@@ -173,7 +187,9 @@ class KubernetesRegistry:
         """Raise ConfigError if the CA certificate is unusable."""
         self._kubernetes = Kubernetes(config.namespace, config.service_name)
         self._crd_exists = config.skip_crd
-        self._http = HttpClient(api.url, _tls(api.ca_file), lambda: _bearer(api.token_file))
+        self._http = HttpClient(
+            api.url, _tls(api.ca_file), lambda: _bearer(api.token_file), direct_route
+        )
 
     async def nodes(self) -> list[Peer]:
         return read_kubernetes(await self._http.call(self._kubernetes.query()))
@@ -215,13 +231,13 @@ def _bearer(token_file: str | None) -> dict[str, str]:
 def _tls(
     ca: str | None, certificate: str | None = None, key: str | None = None, skip: bool = False
 ) -> ssl.SSLContext | None:
-    """Return a TLS context, or None to use the system's defaults. Raises ConfigError."""
+    """Return a TLS context, or None to use the shared one. Raises ConfigError."""
     if (certificate is None) != (key is None):
         raise ConfigError("[consul_discovery]: client_cert and client_key go together")
     if ca is None and certificate is None and not skip:
         return None
     try:
-        context = client_context()
+        context = own_context()
         if skip:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE

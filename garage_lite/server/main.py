@@ -24,6 +24,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.config import Config, require_rpc_secret
+from garage_lite.config.outgoing import outgoing_settings
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -45,6 +46,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
+from garage_lite.outgoing.settings import use_settings
 from garage_lite.server.auto_update import taking_updates
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
@@ -64,6 +66,7 @@ from garage_lite.system import (
     SystemClock,
     SystemEntropy,
     anonymous_bytes,
+    environment,
     exit_now,
     pause,
     raise_open_files_limit,
@@ -256,6 +259,7 @@ async def serving(
     """
     files, clock, entropy = LocalFiles(), SystemClock(), SystemEntropy()
     console_listeners.request_log.configure(config.log_requests, config.trusted_proxies)
+    await asyncio.to_thread(_configure_outgoing, config)
     if trial := await asyncio.to_thread(is_trial_restore, Host(), config):
         log.warning("%s", IS_TRIAL)
         config = _isolated(config)
@@ -301,6 +305,13 @@ async def serving(
             give_back_free_memory()
             log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
             yield node
+
+
+def _configure_outgoing(config: Config) -> None:
+    settings = outgoing_settings(vars(config), environment())
+    if settings.ca_problem:
+        log.error("%s. Only the system's authorities are trusted", settings.ca_problem)
+    use_settings(settings)
 
 
 def _isolated(config: Config) -> Config:

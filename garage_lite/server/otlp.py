@@ -25,6 +25,8 @@ from garage_lite.core.metrics import Counter
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.tracing import Span, Tracer
+from garage_lite.outgoing.client import SHORT_SECONDS, new_session
+from garage_lite.outgoing.failures import FAILURES, describe_failure, without_secrets
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +34,7 @@ QUEUE_SPANS: Final = 4096
 """About 2 MiB."""
 BATCH_SPANS: Final = 512
 FLUSH_SECONDS: Final = 2.0
-SEND_SECONDS_MAX: Final = 5.0
+STOP_SECONDS_MAX: Final = 5.0
 SERVICE_NAME: Final = "garage"
 """The same name that Garage uses, so that tools set up for its traces also find these."""
 _PATH: Final = "/v1/traces"
@@ -82,21 +84,18 @@ class SpanExporter:
         self._task = asyncio.create_task(self._run())
 
     async def stop(self) -> None:
-        """Stop exporting and flush the queue, waiting at most SEND_SECONDS_MAX."""
+        """Stop exporting and flush the queue, waiting at most STOP_SECONDS_MAX."""
         await cancel_and_wait(self._task)
-        async with self._session() as session:
+        async with new_session(SHORT_SECONDS) as session:
             with suppress(TimeoutError):
-                async with asyncio.timeout(SEND_SECONDS_MAX):
+                async with asyncio.timeout(STOP_SECONDS_MAX):
                     while self._queue:
                         await self._send_batch(session)
         if self._queue:
             self.dropped.add(("unsent",), len(self._queue))
 
-    def _session(self) -> aiohttp.ClientSession:
-        return aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(SEND_SECONDS_MAX))
-
     async def _run(self) -> None:
-        async with self._session() as session:
+        async with new_session(SHORT_SECONDS) as session:
             while True:
                 await wait_for_event(self._full, FLUSH_SECONDS)
                 self._full.clear()
@@ -108,20 +107,21 @@ class SpanExporter:
         spans = [self._queue.popleft() for _ in range(min(BATCH_SPANS, len(self._queue)))]
         if not spans:
             return
+        server = without_secrets(self._url)
         try:
             body = request_json(self._resource, spans)
             async with session.post(self._url, json=body) as response:
-                response.raise_for_status()
+                problem = "" if response.ok else f"{server} responded with {response.status}."
         except asyncio.CancelledError:
             self._queue.extendleft(reversed(spans))
             raise
-        except (aiohttp.ClientError, TimeoutError) as error:
+        except FAILURES as error:
+            problem = describe_failure(server, error)
+        if problem:
             self.dropped.add(("unsent",), len(spans))
             if self._reachable:
-                log.warning("the trace collector at %s can't be reached: %s", self._url, error)
-            self._reachable = False
-        else:
-            self._reachable = True
+                log.warning("the trace collector at %s", problem)
+        self._reachable = not problem
 
 
 @asynccontextmanager

@@ -15,6 +15,7 @@ decides how to continue.
     key         the public keys that verify updates, and the address of releases
     settings    the owner's choice about automatic updates
     sources     reads an update from a file, a directory or an HTTPS URL
+    url_stream  reads a URL like a file
     install     download, promotion and cleanup of version files
     plan        the update state machine and its record
     launcher    runs a new version on trial and rolls back if it fails

@@ -5,10 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator
-from http.client import HTTPException
-from typing import IO, Final
-from urllib.error import HTTPError
-from urllib.request import build_opener
+from typing import Final, Protocol
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
@@ -22,8 +19,11 @@ from garage_lite.updates.manifest import (
 )
 
 READ_BYTES: Final = 256 * KIB
-SOCKET_TIMEOUT_SECONDS: Final = 30
 _SECURE: Final = "https://"
+
+
+class Stream(Protocol):
+    def read(self, size: int, /) -> bytes: ...
 
 
 class UpdateSource:
@@ -33,11 +33,12 @@ class UpdateSource:
         """Raise UpdateRefused for a URL that is not HTTPS."""
         if "://" in name and not name.startswith(_SECURE):
             raise UpdateRefused("The update source must be a file, a folder or an https URL")
-        is_directory = name.endswith("/") if "://" in name else os.path.isdir(name)
+        self.is_url = "://" in name
+        is_directory = name.endswith("/") if self.is_url else os.path.isdir(name)
         self._name = f"{name.rstrip('/')}/{MANIFEST_NAME}" if is_directory else name
 
     @contextlib.contextmanager
-    def opened(self) -> Iterator[tuple[bytes, IO[bytes]]]:
+    def opened(self) -> Iterator[tuple[bytes, Stream]]:
         """Yield the update's first bytes, which include the whole header if it has one, and the
         remaining stream.
 
@@ -57,7 +58,7 @@ class UpdateSource:
         head: UpdateHeader,
         product: Artifact,
         beginning: bytes,
-        rest: IO[bytes],
+        rest: Stream,
         download: UpdateDownload,
     ) -> None:
         """Copy the artifact, which either follows the header or is a file in the same directory.
@@ -72,31 +73,18 @@ class UpdateSource:
                 _copy(stream, download)
 
 
-def _copy(stream: IO[bytes], download: UpdateDownload) -> None:
-    try:
-        while data := stream.read(READ_BYTES):
-            download.write(data)
-    except HTTPException as error:
-        raise UpdateRefused(f"The download was interrupted: {error}") from error
+def _copy(stream: Stream, download: UpdateDownload) -> None:
+    while data := stream.read(READ_BYTES):
+        download.write(data)
 
 
-@contextlib.contextmanager
-def _opened(name: str) -> Iterator[IO[bytes]]:
+def _opened(name: str) -> contextlib.AbstractContextManager[Stream]:
     """Open a file or URL. Raises UpdateRefused if it cannot be read."""
-    with contextlib.ExitStack() as stack:
-        try:
-            if name.startswith(_SECURE):
-                # On newer Pythons, urlopen keeps the trusted authorities of its first call.
-                response = build_opener().open(name, timeout=SOCKET_TIMEOUT_SECONDS)
-                stream: IO[bytes] = stack.enter_context(response)
-            else:
-                stream = stack.enter_context(open(name, "rb"))
-        except HTTPError as error:
-            error.close()
-            raise UpdateRefused(
-                f"The server responded to the request for {name} with {error.code} {error.reason}"
-            ) from error
-        except (OSError, HTTPException) as error:
-            reason = getattr(error, "strerror", None) or error
-            raise UpdateRefused(f"{name} can't be read: {reason}") from error
-        yield stream
+    if name.startswith(_SECURE):
+        from garage_lite.updates.url_stream import opened_url
+
+        return opened_url(name)
+    try:
+        return open(name, "rb")
+    except OSError as error:
+        raise UpdateRefused(f"{name} can't be read: {error.strerror}") from error

@@ -84,5 +84,5 @@ def test_a_stranger_s_address_is_not_listened_to(
     address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("SSL_CERT_FILE")
-    with pytest.raises(UpdateRefused, match="certificate verify failed"):
+    with pytest.raises(UpdateRefused, match="certificate is not trusted"):
         taken(address)

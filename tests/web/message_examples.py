@@ -2,8 +2,8 @@
 
 EXAMPLES = {
     "The node is not running yet.": "Le nœud n’a pas encore démarré.",
-    "nas:9000 is unreachable: it refuses the connection.": (
-        "nas:9000 est injoignable : la connexion est refusée."
+    "nas:9000 can't be reached: the connection was refused.": (
+        "nas:9000 est injoignable : la connexion a été refusée."
     ),
     "Reading from this cluster failed: an unknown cause": (
         "La lecture dans ce cluster a échoué : an unknown cause"

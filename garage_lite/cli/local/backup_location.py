@@ -15,6 +15,8 @@ from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.cli.shell.times import parse_time
+from garage_lite.config import find_config_file
+from garage_lite.config.outgoing import configure_command
 from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
 from garage_lite.core.text.normalize import printable, trim
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
@@ -160,6 +162,8 @@ async def location_of(
     credentials = given_credentials(context, address)
     if address.startswith("http") and credentials is None:
         raise CommandFailed(f"Set {' and '.join(KEY_VARIABLES)} to an access key for {address}.")
+    if address.startswith("http"):
+        configure_command(find_config_file(context.flags), context.environ)
     location = Location(
         address,
         passphrase=given_passphrase(context),

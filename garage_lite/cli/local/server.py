@@ -70,10 +70,8 @@ def _serve(context: Context) -> int:
 def prepare_process(context: Context) -> None:
     """Do what must precede the import of the node's modules. Raises StartupError."""
     from garage_lite import logs
-    from garage_lite.server.authorities import import_aiohttp
 
     check_runtime(__debug__)
-    import_aiohttp()
     logs.set_up(context.environ)
 
 

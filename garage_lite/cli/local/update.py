@@ -9,6 +9,8 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.config import find_config_file
+from garage_lite.config.outgoing import configure_command
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.system import SystemClock, pause
@@ -82,6 +84,8 @@ def _download(context: Context, installation: Installation, node: NodeProcess | 
     """Download the update next to the program, check its signature and that it starts, and return
     its version."""
     source = UpdateSource(context.values["source"])
+    if source.is_url:
+        configure_command(find_config_file(context.flags), context.environ)
     installed = InstalledVersion(__version__, FORMAT, own_architecture())
     with source.opened() as (beginning, rest):
         head = read_header(beginning, PUBLIC_KEY, SECOND_KEY)

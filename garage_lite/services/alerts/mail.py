@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import smtplib
 import socket
+import ssl
 from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import closing, suppress
@@ -15,6 +16,8 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from typing import Any, Final
 
+from garage_lite.outgoing.failures import describe_failure
+from garage_lite.outgoing.trust import own_context
 from garage_lite.services.alerts.webhook import (
     SEND_SECONDS,
     Mail,
@@ -23,7 +26,6 @@ from garage_lite.services.alerts.webhook import (
     PartlySent,
 )
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
-from garage_lite.web.http.tls import client_context
 
 MAIL_SECONDS: Final = 4 * SEND_SECONDS
 """The limit for a whole conversation with the server."""
@@ -52,6 +54,8 @@ async def mail(settings: Mail, message: AlertMessage) -> None:
         what = "the username and password" if is_login else "the message"
         reply = _reply_text(error.smtp_code, error.smtp_error)
         raise _failure(error.smtp_code)(f"{host} did not accept {what} ({reply}).") from error
+    except ssl.SSLCertVerificationError as error:
+        raise MessageRejected(describe_failure(host, error)) from error
     except (smtplib.SMTPNotSupportedError, ValueError) as error:
         raise MessageRejected(f"The message can't be sent through {host}: {error}") from error
     except OSError as error:
@@ -108,13 +112,13 @@ def _deliver(
 
     if settings.security == "tls":
         server: smtplib.SMTP = Secure(
-            settings.host, settings.port, timeout=SEND_SECONDS, context=client_context()
+            settings.host, settings.port, timeout=SEND_SECONDS, context=own_context()
         )
     else:
         server = Plain(settings.host, settings.port, timeout=SEND_SECONDS)
     with closing(server):
         if settings.security == "starttls":
-            server.starttls(context=client_context())
+            server.starttls(context=own_context())
         if settings.user:
             _log_in(server, settings.user, settings.password)
         refused = server.send_message(email_message)

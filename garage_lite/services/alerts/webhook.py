@@ -7,14 +7,15 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
-from urllib.parse import urlsplit
 
 import aiohttp
 
 from garage_lite.core.errors import Unavailable
+from garage_lite.outgoing.client import SHORT_SECONDS, new_session
+from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
 
-SEND_SECONDS: Final = 15.0
+SEND_SECONDS: Final = SHORT_SECONDS
 _TEMPORARY_STATUSES: Final = (408, 425, 429)
 """The statuses below 500 that invite a retry."""
 _UNKNOWN_CHECK: Final = b"OK (not found)"
@@ -60,14 +61,12 @@ class Mail:
 async def post(webhook: Webhook, message: AlertMessage) -> None:
     """Send a message to a webhook. Raises NotSent, whose message does not contain the URL."""
     headers = {"Content-Type": "text/plain; charset=utf-8" if webhook.plain else "application/json"}
-    async with new_session() as session:
+    async with webhook_session() as session:
         await post_body(session, webhook.url, _body(webhook, message), headers)
 
 
-def new_session() -> aiohttp.ClientSession:
-    """Return a session whose requests time out, and which keeps no cookies."""
-    timeout = aiohttp.ClientTimeout(total=SEND_SECONDS)
-    return aiohttp.ClientSession(timeout=timeout, cookie_jar=aiohttp.DummyCookieJar())
+def webhook_session() -> aiohttp.ClientSession:
+    return new_session(SEND_SECONDS)
 
 
 async def post_body(
@@ -82,7 +81,10 @@ async def post_body(
 async def ping(url: str) -> None:
     """Send one heartbeat, under the rules of `post_body`. Raises NotSent."""
     with _explaining(url):
-        async with new_session() as session, session.get(url, allow_redirects=False) as response:
+        async with (
+            webhook_session() as session,
+            session.get(url, allow_redirects=False) as response,
+        ):
             _check_status(url, response.status)
             if (await response.content.read(100)).strip() == _UNKNOWN_CHECK:
                 raise MessageRejected(f"{_host(url)} has no check with this address.")
@@ -92,10 +94,8 @@ async def ping(url: str) -> None:
 def _explaining(url: str) -> Iterator[None]:
     try:
         yield
-    except TimeoutError as error:
-        raise NotSent(f"{_host(url)} did not respond in time.") from error
-    except (aiohttp.ClientError, ValueError) as error:
-        raise NotSent(f"{_host(url)} can't be reached: {describe_error(error)}.") from error
+    except (*FAILURES, ValueError) as error:
+        raise NotSent(describe_failure(_host(url), error)) from None
 
 
 def _check_status(url: str, status: int) -> None:
@@ -116,23 +116,5 @@ def _body(webhook: Webhook, message: AlertMessage) -> bytes:
     return json.dumps({"text": text, "content": text, "event": message.event}).encode()
 
 
-def describe_error(error: Exception) -> str:
-    """Describe a connection error for the node's owner."""
-    match error:
-        case aiohttp.ClientConnectorDNSError():
-            return "the host name was not found"
-        case aiohttp.ClientConnectorCertificateError() | aiohttp.ClientSSLError():
-            return "its certificate is not valid"
-        case aiohttp.ClientConnectorError():
-            refused = isinstance(error.os_error, ConnectionRefusedError)
-            return "the connection was refused" if refused else "the connection failed"
-        case aiohttp.InvalidURL() | ValueError():
-            return "the address is not valid"
-    return "it sent no valid HTTP response"
-
-
 def _host(url: str) -> str:
-    try:
-        return urlsplit(url).hostname or "the webhook"
-    except ValueError:
-        return "the webhook"
+    return host_of(url, "the webhook")

@@ -21,6 +21,7 @@ from garage_lite.core.disk.fs import foreign
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.net.programs import run_program
 from garage_lite.core.ports import Entropy
+from garage_lite.outgoing.settings import OutgoingSettings, current_settings
 from garage_lite.services.certificates.builds import DEBIAN, LegoBuild, compiled_providers, identify
 from garage_lite.services.certificates.cname import wildcard_ttl
 from garage_lite.services.certificates.providers import PROVIDERS
@@ -37,10 +38,11 @@ MISSING: Final = (
     "The program lego, which obtains the certificates, is not installed. On Debian:"
     " apt install lego ca-certificates"
 )
-_INHERITED: Final = (
-    *("SSL_CERT_FILE", "SSL_CERT_DIR"),
-    *("HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"),
-)
+_TRUST_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_PROXY_VARIABLES: Final = ("HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy")
+_GO_CERTIFICATE_FOLDERS: Final = "/etc/ssl/certs:/etc/pki/tls/certs"
+_AUTHORITIES: Final = "authorities"
+"""The folder in lego's working directory that holds the certificates of `outgoing_ca_file`."""
 _GO_LIMITS: Final = {"GOMAXPROCS": "1", "GOMEMLIMIT": "32MiB"}
 _TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _LOG_LINE: Final = re.compile(r"^\d{4}/\d\d/\d\d \d\d:\d\d:\d\d ", re.MULTILINE)
@@ -64,6 +66,8 @@ _CAUSES: Final = {
     "error presenting token": "The DNS record for the proof could not be created. Check the DNS"
     " provider and its credentials.",
     "time limit exceeded": "The DNS record for the proof did not appear in time.",
+    "Proxy Authentication Required": "The proxy needs a valid username and password.",
+    "proxyconnect": "The proxy can't be reached.",
     "get directory at": "The certificate authority can't be reached, or is not trusted.",
     "urn:ietf:params:acme:error": "The certificate authority rejected the request.",
 }
@@ -123,6 +127,19 @@ def dns_variables(settings: HttpsSettings, ttl: int | None) -> tuple[dict[str, s
     return variables, seconds
 
 
+def network_variables(outgoing: OutgoingSettings, environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables for lego's proxy and authorities. They also apply to DNS providers."""
+    inherited = _TRUST_VARIABLES + (() if outgoing.proxy else _PROXY_VARIABLES)
+    found = {key: environ[key] for key in inherited if key in environ}
+    if outgoing.proxy:
+        found |= dict.fromkeys(("HTTPS_PROXY", "HTTP_PROXY"), outgoing.proxy.secret_url)
+        found["NO_PROXY"] = ",".join(("localhost", "local", *outgoing.no_proxy))
+    if outgoing.ca_pem:
+        folders = found.get("SSL_CERT_DIR") or _GO_CERTIFICATE_FOLDERS
+        found["SSL_CERT_DIR"] = f"{_AUTHORITIES}:{folders}"
+    return found
+
+
 def _last_message(output: str) -> str:
     """Return the last entry of a log, which is JSON from lego 5 and text from lego 4."""
     try:
@@ -148,6 +165,8 @@ def _secrets(settings: HttpsSettings) -> list[str]:
     values = settings.dns_credentials
     secret = re.compile("KEY|SECRET|TOKEN|PASSWORD")
     found = [value for name, value in values.items() if secret.search(name)]
+    if (proxy := current_settings().proxy) and proxy.password:
+        found.append(proxy.password)
     return found + re.findall(r":([^,]+)", values.get("HURRICANE_TOKENS", ""))
 
 
@@ -215,7 +234,7 @@ class Lego:
         folder = hashlib.sha256(settings.directory_url.encode()).hexdigest()[:16]
         # Versions 4 and 5 can't read each other's accounts.
         home = self._directory / (f"{folder}-5" if build.is_5 else folder)
-        environment = {key: self._environ[key] for key in _INHERITED if key in self._environ}
+        environment = network_variables(current_settings(), self._environ)
         environment |= {**_GO_LIMITS, "HOME": str(home), "LEGO_LOG_FORMAT": "json"}
         if settings.ca_certificate:
             environment["LEGO_CA_CERTIFICATES"] = "ca.pem"
@@ -259,7 +278,11 @@ class Lego:
         remove_tree(self._challenges)
         self._challenges.mkdir(parents=True, exist_ok=True)
         home.mkdir(exist_ok=True)
-        (home / "ca.pem").write_text(f"{ca_certificate}\n")
+        private = current_settings().ca_pem
+        (home / "ca.pem").write_text(f"{ca_certificate}\n{private}")
+        if private:
+            (home / _AUTHORITIES).mkdir(exist_ok=True)
+            (home / _AUTHORITIES / "ca.pem").write_text(private)
 
 
 def _take_pair(folder: Path, name: str) -> bytes:

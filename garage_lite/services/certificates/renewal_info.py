@@ -15,15 +15,14 @@ from typing import Any, Final
 
 import aiohttp
 
-from garage_lite import __version__
 from garage_lite.core.limits import KIB
+from garage_lite.outgoing.client import REQUEST_SECONDS, new_session
+from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of
+from garage_lite.outgoing.trust import own_context
 from garage_lite.services.certificates.settings import HttpsSettings
-from garage_lite.web.http.tls import client_context
 
 log = logging.getLogger(__name__)
 
-SECONDS_MAX: Final = 30.0
-"""For all certificates together, because orders wait meanwhile."""
 RESPONSE_BYTES_MAX: Final = 16 * KIB
 
 
@@ -32,15 +31,11 @@ async def suggested_times(settings: HttpsSettings, ids: Mapping[str, str]) -> di
     is only logged, because the usual schedule still applies."""
     found: dict[str, int] = {}
     try:
-        trust = await asyncio.to_thread(client_context)
-        if pem := settings.ca_certificate:
-            trust.load_verify_locations(cadata=pem.encode("ascii", "ignore").decode())
+        pem = settings.ca_certificate
+        context = await asyncio.to_thread(own_context, pem) if pem else None
         async with (
-            asyncio.timeout(SECONDS_MAX),
-            aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=trust),
-                headers={"User-Agent": f"garage-lite/{__version__}"},
-            ) as session,
+            asyncio.timeout(REQUEST_SECONDS),  # for all names together, because orders wait
+            new_session(REQUEST_SECONDS, context=context) as session,
         ):
             base = str(dict(await _get(session, settings.directory_url)).get("renewalInfo"))
             if not base.startswith("https://"):
@@ -49,8 +44,9 @@ async def suggested_times(settings: HttpsSettings, ids: Mapping[str, str]) -> di
                 if info := await _get(session, f"{base.rstrip('/')}/{renewal_id}"):
                     start = datetime.fromisoformat(info["suggestedWindow"]["start"])
                     found[name] = int(start.timestamp() * 1000)
-    except (aiohttp.ClientError, OSError, ValueError, TypeError, KeyError) as error:
-        reason = str(error) or "timeout"
+    except (*FAILURES, ValueError, TypeError, KeyError) as error:
+        host = host_of(settings.directory_url)
+        reason = describe_failure(host, error) if isinstance(error, FAILURES) else error
         log.warning("The certificate authority gave no renewal information: %s", reason)
     return found
 
@@ -60,7 +56,8 @@ async def _get(session: aiohttp.ClientSession, url: str) -> Any:
     async with session.get(url, allow_redirects=False) as response:
         if response.status == 404:
             return {}
-        response.raise_for_status()
+        if not response.ok:
+            raise ValueError(f"HTTP status {response.status}")
         body = b""
         while part := await response.content.read(RESPONSE_BYTES_MAX - len(body)):
             body += part

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections.abc import Mapping
-from socket import AF_INET, AF_UNSPEC
 from typing import Final
-from urllib.parse import urlsplit
 
-import aiohttp
-
-from garage_lite import __version__
-from garage_lite.services.alerts.webhook import describe_error
+from garage_lite.outgoing.client import (
+    REQUEST_SECONDS,
+    Route,
+    configured_route,
+    direct_route,
+    new_session,
+)
+from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of
 from garage_lite.services.dynamic_dns.protocols import (
     PublicAddresses,
     UpdateFailed,
@@ -21,7 +23,6 @@ from garage_lite.services.dynamic_dns.protocols import (
 )
 from garage_lite.services.dynamic_dns.settings import DnsSettings
 
-REQUEST_SECONDS: Final = 30.0
 ANSWER_BYTES_MAX: Final = 4096
 
 
@@ -31,9 +32,11 @@ async def update(settings: DnsSettings, found: PublicAddresses) -> PublicAddress
     if settings.username:
         login = b64encode(f"{settings.username}:{settings.secret}".encode()).decode()
         headers["Authorization"] = f"Basic {login}"
+    # A provider that is sent no IPv4 address takes the sender's, which must not be a proxy's.
+    route = configured_route if found.ipv4 else direct_route
     for query in queries(settings, found):
         detects = query.get("ip") == ""
-        status, body = await _get(settings.server, query, headers, over_ipv4=detects)
+        status, body = await _get(settings.server, query, headers, route, over_ipv4=detects)
         check_answer(settings, status, body)
         if detects:
             found = found._replace(ipv4=public_ipv4_in(body))
@@ -42,31 +45,27 @@ async def update(settings: DnsSettings, found: PublicAddresses) -> PublicAddress
 
 async def checked_address(url: str) -> str:
     """Return the public IPv4 address that a page shows. Raises UpdateFailed."""
-    status, body = await _get(url, {}, {}, over_ipv4=True)
+    status, body = await _get(url, {}, {}, direct_route, over_ipv4=True)
     if status != 200 or (address := public_ipv4_in(body)) is None:
         raise UpdateFailed("The address check page shows no public IPv4 address.")
     return address
 
 
 async def _get(
-    url: str, query: Mapping[str, str], headers: Mapping[str, str], *, over_ipv4: bool
+    url: str, query: Mapping[str, str], headers: Mapping[str, str], route: Route, *, over_ipv4: bool
 ) -> tuple[int, str]:
     """Return the status and the start of the body. Redirects are not followed."""
-    host, body = urlsplit(url).hostname, b""
+    body = b""
     try:
         async with (
-            aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(family=AF_INET if over_ipv4 else AF_UNSPEC),
-                timeout=aiohttp.ClientTimeout(total=REQUEST_SECONDS),
-                headers={"User-Agent": f"garage-lite/{__version__}", **headers},
+            new_session(
+                REQUEST_SECONDS, route=route, headers=headers, only_ipv4=over_ipv4
             ) as session,
             session.get(url, params=query, allow_redirects=False) as response,
         ):
             while part := await response.content.read(ANSWER_BYTES_MAX - len(body)):
                 body += part
             return response.status, body.decode("ascii", "replace")
-    # The errors of aiohttp contain the URL, and thus a token.
-    except TimeoutError:
-        raise UpdateFailed(f"{host} did not respond in time.") from None
-    except (aiohttp.ClientError, ValueError) as error:
-        raise UpdateFailed(f"{host} can't be reached: {describe_error(error)}.") from None
+    except (*FAILURES, ValueError) as error:
+        # The errors of aiohttp contain the URL, and thus a token.
+        raise UpdateFailed(describe_failure(host_of(url), error)) from None

@@ -11,7 +11,7 @@ import aiohttp
 from garage_lite.core.model.notifications.events import Event
 from garage_lite.core.model.notifications.messages import event_message, trial_message
 from garage_lite.core.workers.notifications import EventDelivery, EventInvalid, EventRejected
-from garage_lite.services.alerts.webhook import NotSent, new_session, post_body
+from garage_lite.services.alerts.webhook import NotSent, post_body, webhook_session
 from garage_lite.web.admin.protocol.context import AdminContext
 
 _INVALID: Final = (400, 413, 422)
@@ -21,7 +21,7 @@ _UNAVAILABLE: Final = (408, 425, 429, 502, 503, 504)
 
 async def deliver_events(context: AdminContext) -> None:
     """Deliver this node's queued events until cancelled."""
-    async with new_session() as session:
+    async with webhook_session() as session:
 
         async def send(target: Mapping[str, Any], event: Event) -> None:
             message = event_message(event, context.facts.region, context.facts.node.hex()[:16])
@@ -38,7 +38,7 @@ async def deliver_events(context: AdminContext) -> None:
 
 async def send_test(context: AdminContext, target: Mapping[str, Any]) -> None:
     """Send a test message, bypassing the queue. Raises NotSent."""
-    async with new_session() as session:
+    async with webhook_session() as session:
         await _post(
             session, target, trial_message(context.clock.now_ms(), context.facts.node.hex()[:16])
         )

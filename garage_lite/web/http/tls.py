@@ -188,19 +188,3 @@ async def watch_certificates(
         await asyncio.to_thread(_refresh_all, watched)
         if requested:
             done()
-
-
-def client_context() -> ssl.SSLContext:
-    """Return a context for outgoing connections, which verifies the server's certificate."""
-    context = ssl.create_default_context()
-    accept_private_authorities(context)
-    return context
-
-
-def accept_private_authorities(context: ssl.SSLContext) -> None:
-    """Verify certificates by the same rules on every Python.
-
-    Python 3.13 and later reject a trusted CA that lacks the keyUsage extension. `openssl req -x509`
-    makes such a CA, older MicroK8s and EKS clusters have one, and curl and kubectl accept it.
-    """
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT

@@ -254,7 +254,7 @@ async def test_a_name_that_does_not_resolve(monkeypatch):
     monkeypatch.setattr(socket, "getaddrinfo", unknown)
     endpoint = Endpoint("http://s3.test", "id", "secret")
     async with S3Client(endpoint, OffsetClock(), backoff=QUICK) as client:
-        with pytest.raises(errors.NameNotFound, match="DNS"):
+        with pytest.raises(errors.NameNotFound, match="name was not found"):
             await client.list_buckets()
 
 

@@ -10,6 +10,7 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.outgoing.client import STALL_SECONDS
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.location import Claimant, Location, NoBackup, split_s3_address
@@ -25,7 +26,7 @@ from garage_lite.services.backup.repository.traffic import Transfer
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint
-from garage_lite.services.transfer.client.s3 import STALL_SECONDS, S3Client, content_md5
+from garage_lite.services.transfer.client.s3 import S3Client, content_md5
 from garage_lite.services.transfer.mirror.bandwidth import Pacer
 
 BACKOFF: Final = Backoff(attempts=5)
@@ -35,10 +36,6 @@ _SLOWEST_BYTES_PER_SECOND: Final = KIB
 _FULL_CODES: Final = (
     *("QuotaExceeded", "InsufficientStorage", "StorageFull", "XMinioStorageFull"),
     *("XMinioAdminBucketQuotaExceeded", "cap_exceeded"),
-)
-_CA_ADVICE: Final = (
-    " Backups trust the CAs of the machine that runs them. Add one there with"
-    " update-ca-certificates, and restart the node."
 )
 _FULL_PHRASES: Final = ("quota is reached", "quota exceeded", "storage cap exceeded")
 
@@ -76,8 +73,7 @@ class S3Backend:
                     f"{self.address} is full: {error.message} Free some space there or raise its"
                     " quota."
                 ) from error
-            cause = error.message + _CA_ADVICE * isinstance(error, errors.BadCertificate)
-            raise _kind_of(error)(f"Can't use {self.address}: {cause}") from error
+            raise _kind_of(error)(f"Can't use {self.address}: {error.message}") from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         key, transfer = self._prefix + name, Transfer(name)

@@ -13,6 +13,7 @@ from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.optional import tune_socket
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.outgoing.failures import FAILURES
 from garage_lite.services.transfer.client.errors import Stalled, Truncated, Unreachable
 
 WRITE_BYTES: Final = 128 * 1024
@@ -106,5 +107,5 @@ async def read_chunks(response: aiohttp.ClientResponse, host: str) -> AsyncItera
             yield chunk
     except TimeoutError as error:
         raise Stalled(f"{host} stopped sending after {received} bytes of a response.") from error
-    except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+    except FAILURES as error:
         raise Truncated(f"The response of {host} was cut off after {received} bytes.") from error

@@ -8,7 +8,6 @@ provider to its host in the bucket's region. Bodies are never decompressed.
 from __future__ import annotations
 
 import asyncio
-import errno
 import re
 import ssl
 from collections.abc import AsyncIterable, Mapping
@@ -21,10 +20,12 @@ from typing import Final, NamedTuple
 import aiohttp
 from yarl import URL
 
-from garage_lite import __version__
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.outgoing.client import new_session
+from garage_lite.outgoing.failures import FAILURES, Cause, classify, describe_failure
+from garage_lite.outgoing.trust import own_context
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.bodies import Upload, read_chunks
@@ -36,12 +37,10 @@ from garage_lite.services.transfer.client.documents import (
 )
 from garage_lite.services.transfer.client.endpoint import REGION, Endpoint
 from garage_lite.services.transfer.client.errors import RemoteError, quoted
-from garage_lite.web.http.tls import client_context
 from garage_lite.web.s3.auth.signer import Signer, has_blank_runs, query_string
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 
 CONNECTIONS_MAX: Final = 32
-CONNECT_SECONDS: Final = 20.0
 READ_BUFFER_BYTES: Final = 128 * 1024
 HEADER_BYTES_MAX: Final = 32 * 1024
 HEADERS_MAX: Final = 1024
@@ -52,6 +51,13 @@ ROUTES_MAX: Final = 1024
 SKEW_MS_MAX: Final = 15 * 60_000
 _EXPECTED_REGION: Final = re.compile(r"expect(?:ing|ed:?) '(?:\d{8}/)?([^'/]+)")
 _VIRTUAL_HOSTS_ONLY: Final = ("SecondLevelDomainForbidden", "PathStyleDomainForbidden")
+_ERROR_OF_CAUSE: Final[Mapping[Cause, type[RemoteError]]] = {
+    Cause.NAME: errors.NameNotFound,
+    Cause.CONNECTION: errors.Unreachable,
+    Cause.TIMEOUT: errors.Stalled,
+    Cause.CERTIFICATE: errors.BadCertificate,
+    Cause.PROTOCOL: errors.NotS3,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,15 +82,12 @@ class _Route(NamedTuple):
     virtual: bool
 
 
-def trusting(ca_pem: str) -> ssl.SSLContext:
-    """Return a context that also trusts `ca_pem`. This reads files. Raises InvalidArgument."""
-    context = client_context()
-    if ca_pem:
-        try:
-            context.load_verify_locations(cadata=ca_pem.encode("ascii", "ignore").decode())
-        except (ssl.SSLError, ValueError) as error:
-            raise InvalidArgument("The CA certificate is not in PEM format.") from error
-    return context
+async def trusting(ca_pem: str) -> ssl.SSLContext | None:
+    """Return a context that also trusts `ca_pem`, if one is given. Raises InvalidArgument."""
+    try:
+        return await asyncio.to_thread(own_context, ca_pem) if ca_pem else None
+    except ValueError as error:
+        raise InvalidArgument("The CA certificate is not in PEM format.") from error
 
 
 def headers_of(response: aiohttp.ClientResponse) -> dict[str, str]:
@@ -115,13 +118,13 @@ class Connection:
 
     async def open(self) -> None:
         secure = self._endpoint.scheme == "https"
-        context = await asyncio.to_thread(trusting, self._endpoint.ca_pem) if secure else None
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=CONNECTIONS_MAX, ssl=context or True),
-            timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_SECONDS, sock_read=self._stall_s),
-            headers={"User-Agent": f"garage-lite/{__version__}", "Accept-Encoding": "identity"},
+        self._session = new_session(
+            None,
+            stall_s=self._stall_s,
+            context=await trusting(self._endpoint.ca_pem) if secure else None,
+            connections=CONNECTIONS_MAX,
+            headers={"Accept-Encoding": "identity"},
             skip_auto_headers=("Content-Type",),
-            cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             read_bufsize=READ_BUFFER_BYTES,
             max_field_size=HEADER_BYTES_MAX,
@@ -264,7 +267,7 @@ class Connection:
             return await self._session.request(
                 request.method, url, headers=headers, data=data, allow_redirects=False
             )
-        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+        except FAILURES as error:
             if isinstance(data, Upload) and data.failure is not None:
                 raise data.failure from None
             # aiohttp's errors hold the request's headers, so they are not chained.
@@ -318,30 +321,4 @@ class Connection:
 
 
 def connection_error(host: str, error: Exception) -> RemoteError:
-    match error:
-        case aiohttp.ClientConnectorDNSError():
-            return errors.NameNotFound(f"The DNS lookup of {host} failed. Check the name.")
-        case aiohttp.ClientConnectorCertificateError():
-            reason = getattr(error.certificate_error, "verify_message", "unknown reason")
-            return errors.BadCertificate(
-                f"The certificate of {host} is not valid ({quoted(reason).rstrip('.')}). If a"
-                " private CA issued it, provide that CA's certificate."
-            )
-        case aiohttp.ClientSSLError():
-            return errors.NotS3(
-                f"The TLS handshake with {host} failed. If it serves plain HTTP, use http://."
-            )
-        case aiohttp.ConnectionTimeoutError():
-            return errors.Unreachable(f"{host} is unreachable: the connection attempt timed out.")
-        case aiohttp.ClientConnectorError():
-            reason = {
-                errno.ECONNREFUSED: "it refuses the connection",
-                errno.EHOSTUNREACH: "there is no route to it",
-                errno.ENETUNREACH: "there is no route to it",
-            }.get(error.os_error.errno or 0, "the connection failed")
-            return errors.Unreachable(f"{host} is unreachable: {reason}.")
-        case TimeoutError():
-            return errors.Stalled(f"{host} does not respond.")
-        case aiohttp.ClientResponseError() | aiohttp.http.HttpProcessingError():
-            return errors.NotS3(f"{host} does not respond with valid HTTP. Check the port.")
-    return errors.Unreachable(f"{host} closed the connection without a response.")
+    return _ERROR_OF_CAUSE[classify(error).cause](describe_failure(host, error))

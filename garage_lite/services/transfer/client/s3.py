@@ -28,6 +28,7 @@ from typing import Final, NamedTuple, Self
 from aiohttp import ClientResponse
 
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.outgoing.client import STALL_SECONDS
 from garage_lite.services.transfer.client import documents, errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.bodies import read_chunks
@@ -48,7 +49,6 @@ from garage_lite.web.s3.protocol.headers import FREE_BYTES_HEADER
 from garage_lite.web.s3.protocol.xml import Element, MalformedXml, escape
 
 PAGE_KEYS: Final = 1000
-STALL_SECONDS: Final = 60.0
 EMPTY_PAGES_MAX: Final = 10_000
 """Empty pages in a row. AWS returns them while it skips delete markers."""
 POSITIONS_KEPT: Final = 256

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 from collections.abc import Callable
@@ -16,6 +15,8 @@ import aiohttp
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model.buckets import Permission
+from garage_lite.outgoing.client import STALL_SECONDS, new_session
+from garage_lite.outgoing.failures import FAILURES
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.bodies import read_chunks
@@ -25,7 +26,6 @@ from garage_lite.web.http.middleware import SERVER
 
 T = TypeVar("T")
 
-REQUEST_SECONDS: Final = 60.0
 LIST_MAX: Final = 10_000
 """A list of this length may have been cut off by the server."""
 _V1_PATHS: Final = {
@@ -91,12 +91,10 @@ class GarageAdmin:
 
     async def __aenter__(self) -> Self:
         secure = self._url.startswith("https:")
-        context = await asyncio.to_thread(trusting, self._ca_pem) if secure else None
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=context or True),
-            timeout=aiohttp.ClientTimeout(total=REQUEST_SECONDS),
+        self._session = new_session(
+            STALL_SECONDS,
+            context=await trusting(self._ca_pem) if secure else None,
             headers={"Authorization": f"Bearer {self._token}", "Accept-Encoding": "identity"},
-            cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
         )
         return self
@@ -150,7 +148,7 @@ class GarageAdmin:
                     body += chunk
                     if len(body) > XML_BYTES_MAX:
                         raise errors.ResponseTooLarge(f"{self._host} sent too large a response.")
-        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+        except FAILURES as error:
             raise connection_error(self._host, error) from None
         self.has_policies |= response.headers.get("Server") == SERVER
         if response.status != 200:

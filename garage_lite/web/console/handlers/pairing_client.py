@@ -15,12 +15,13 @@ from garage_lite.core.ports import Entropy
 from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
+from garage_lite.outgoing.client import SHORT_SECONDS, direct_route, new_session
+from garage_lite.outgoing.failures import FAILURES, classify
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.state.context import AttachedNode
 
-STEP_SECONDS: Final = 15.0
 ENTER_SECONDS: Final = 150.0
 """Timeout of the last step, in which the machine writes its configuration, starts its node and
 waits for the cluster's layout."""
@@ -55,7 +56,8 @@ async def pair_with(
     mesh = node.admin.require_mesh()
     # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": target.url, "X-Garage-Lite": "1"}
-    async with aiohttp.ClientSession(target.url, headers=headers) as session:
+    session = new_session(ENTER_SECONDS, route=direct_route, headers=headers, base_url=target.url)
+    async with session:
         identity = await _send_step(session, "newcomer", None)
         me, theirs = bytes(node.admin.facts.node), _bytes(identity, "id")
         exchange = await node.admin.access.tokens.hasher.run(
@@ -82,7 +84,7 @@ async def pair_with(
 
 
 async def _send_step(
-    session: aiohttp.ClientSession, step: str, body: Any, seconds: float = STEP_SECONDS
+    session: aiohttp.ClientSession, step: str, body: Any, seconds: float = SHORT_SECONDS
 ) -> dict[str, Any]:
     """Send one step of the protocol and return the response. Raises WrongCode or Unavailable."""
     method = "GET" if body is None else "POST"
@@ -97,8 +99,8 @@ async def _send_step(
                 raw += chunk
             status = response.status
             found = _parse_response(raw)
-    except (TimeoutError, aiohttp.ClientError) as error:
-        raise Unavailable("The box does not answer.") from error
+    except FAILURES as error:
+        raise Unavailable(f"The box does not answer: {classify(error).reason}.") from error
     if status == 200:
         return found
     if step == "confirm" and status == 400:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from aiohttp import ClientError, ClientSession, ClientTimeout
-
 from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.outgoing.client import REQUEST_SECONDS, direct_route, new_session
+from garage_lite.outgoing.failures import FAILURES, describe_failure
 from garage_lite.web.s3.auth.signer import Signer
 
-SECONDS_MAX: Final = 30
 OBJECT_KEY: Final = "garage-lite-test.txt"
 CONTENT: Final = b"If you can read this, it works.\n"
 
@@ -21,9 +20,10 @@ async def run_smoke_test(
     description of the failure. The ids of the versions that it leaves are added to `made`."""
     path = f"/{bucket}/{OBJECT_KEY}"
     signer = Signer(key.id, key.secret, region, now_s)
-    timeout = ClientTimeout(total=SECONDS_MAX)
     try:
-        async with ClientSession(f"http://{host}", timeout=timeout) as session:
+        async with new_session(
+            REQUEST_SECONDS, route=direct_route, base_url=f"http://{host}"
+        ) as session:
             for method, status in (("PUT", 200), ("GET", 200), ("DELETE", 204)):
                 headers = signer.headers((method, path, ""), {"host": host})
                 body = CONTENT if method == "PUT" else None
@@ -36,6 +36,6 @@ async def run_smoke_test(
                     return f"{method}: {response.status} {excerpt}"
                 if method == "GET" and content != CONTENT:
                     return "GET: the content differs from what was uploaded"
-    except (ClientError, OSError, TimeoutError) as error:
-        return str(error) or type(error).__name__
+    except FAILURES as error:
+        return describe_failure(host, error)
     return ""

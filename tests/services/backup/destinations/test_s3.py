@@ -84,8 +84,8 @@ async def test_temporary_failures_are_retried(w):
 @pytest.mark.parametrize(
     ("fault", "method", "cause"),
     [
-        (faults.stall, "PUT", "does not respond"),
-        (faults.cut_response(100, then_stall=True), "GET", "stopped sending|does not respond"),
+        (faults.stall, "PUT", "did not respond in time"),
+        (faults.cut_response(100, then_stall=True), "GET", "stopped sending|did not respond"),
         (faults.s3_error(500, "InternalError"), "GET", "failed to handle"),
         (faults.s3_error(404, "NoSuchBucket"), "GET", "no such bucket"),
         (faults.s3_error(507, "XMinioStorageFull"), "PUT", "is full"),

@@ -134,7 +134,7 @@ async def test_settings_that_can_not_work_are_refused(lone: Lone, body: dict[str
     [
         ("http://127.0.0.1:1/s3cr3t", "127.0.0.1 can't be reached: the connection was refused."),
         ("http://[::1/s3cr3t", "the webhook can't be reached: the address is not valid."),
-        ("ftp://there/s3cr3t", "there can't be reached: it sent no valid HTTP response."),
+        ("ftp://there/s3cr3t", "there can't be reached: the address is not valid."),
     ],
 )
 async def test_a_webhook_that_fails_is_told_in_words(url: str, told: str) -> None:
