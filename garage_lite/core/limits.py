@@ -17,6 +17,12 @@ TIB: Final = 1024 * GIB
 KEY_BYTES_MAX: Final = 1024
 METADATA_BYTES_MAX: Final = 2 * KIB
 """Maximum total size of the x-amz-meta-* names and values."""
+STORED_KEY_BYTES_MAX: Final = 2 * KEY_BYTES_MAX
+"""Maximum size of an imported key. A zero byte counts twice, as it does in a row's key, so no row
+key gets longer than a client can make it."""
+STORED_HEADERS_BYTES_MAX: Final = 128 * KIB
+"""Maximum total size of an imported object's headers. The completion of an upload writes them twice
+in one transaction, beside the list of 10,000 parts."""
 PUT_BYTES_MAX: Final = 5 * GIB
 """Maximum size of one PUT, one copy or one part."""
 OBJECT_BYTES_MAX: Final = 5 * TIB

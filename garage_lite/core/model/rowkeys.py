@@ -46,6 +46,7 @@ from typing import Final, NamedTuple
 from blake3 import blake3
 
 from garage_lite.core.ids import BlockHash, BucketId, DataId, VersionId
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 
 
 class Table(IntEnum):
@@ -191,6 +192,10 @@ def timestamp_from_text(text: str) -> VersionTimestamp | None:
 def escape(name: bytes) -> bytes:
     """Escape an object key so that it keeps its order inside a row key. No terminator is added."""
     return name.replace(b"\x00", b"\x00\xff") if 0 in name else name
+
+
+def is_storable_key(name: bytes) -> bool:
+    return len(escape(name)) <= STORED_KEY_BYTES_MAX
 
 
 def unescape(escaped: bytes) -> bytes:

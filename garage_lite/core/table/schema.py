@@ -5,10 +5,13 @@ Values are the encoded rows of core/model. The rules of each table are in specs.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, NamedTuple, Protocol, TypeVar
 
+from garage_lite.core.limits import TRANSACTION_BYTES_MAX
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
+
+T = TypeVar("T")
 
 
 class Update(NamedTuple):
@@ -60,3 +63,29 @@ def is_catalog(key: bytes) -> bool:
     """Return whether the row is in the catalog (buckets, aliases, access keys, tokens, settings),
     which every node stores."""
     return key[TABLE_AT] < Table.OBJECT
+
+
+def bounded_parts(items: Iterable[T], size_of: Callable[[T], int]) -> list[list[T]]:
+    """Split items into parts that each fit into a transaction, and keep their order.
+
+    A fixed number of rows may be too large, because an imported version can have large headers.
+    """
+    parts: list[list[T]] = []
+    room = 0
+    for item in items:
+        if (size := size_of(item)) > room or not parts:
+            parts.append([])
+            room = TRANSACTION_BYTES_MAX // 2
+        parts[-1].append(item)
+        room -= size
+    return parts
+
+
+def row_bytes(row: tuple[bytes, bytes]) -> int:
+    return len(row[0]) + len(row[1])
+
+
+def is_large_batch(changes: Iterable[Change]) -> bool:
+    """Return whether several writes may not fit into one transaction."""
+    size = sum([len(field) for change in changes for field in change])
+    return size > TRANSACTION_BYTES_MAX // 2

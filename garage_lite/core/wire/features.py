@@ -51,6 +51,7 @@ class Feature(Enum):
     RANGE_DIGESTS = 4, "Comparing replicas by key range"
     FORWARDING = 4, "Forwarding blocks between replicas"
     SHARED_PUTS = 4, "Sending several small objects in one message"
+    LARGE_IMPORTS = 4, "Importing such a long key or such large headers"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

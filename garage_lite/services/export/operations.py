@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import ContentGone, InvalidArgument, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import BucketId
-from garage_lite.core.limits import KEY_BYTES_MAX, KIB
+from garage_lite.core.limits import KIB, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
 from garage_lite.core.net.rpc.session import RpcReply
@@ -68,7 +68,7 @@ async def _rows(context: AdminContext, parameters: Any) -> list[Any]:
 async def _read(objects: Objects, context: AdminContext, parameters: Any) -> RpcReply | None:
     match parameters:
         case [bytes() as bucket, bytes() as key, str() | None as version_id, secret, *_] if (
-            0 < len(key) <= KEY_BYTES_MAX
+            0 < len(key) <= STORED_KEY_BYTES_MAX
         ):
             bucket_id = context.catalog.bucket_by_id(BucketId(bucket)).id
         case _:

@@ -25,7 +25,7 @@ from garage_lite.web.s3.dispatch import body_of, verify_signature
 from garage_lite.web.s3.handlers.cors import buckets_named
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import http_date
-from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request, check_key
 
 SERVICE: Final = "k2v"
 
@@ -48,6 +48,7 @@ class K2vService:
             exchange.method, exchange.target, exchange.headers, None
         )
         request.address = exchange.address
+        check_key(request.key)
         if request.method == "OPTIONS":
             return await self._preflight(request)
         try:

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, KeyExpired, NoSuchBucket, Unavailable
+from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.actions import BEYOND_WRITE
@@ -51,6 +52,7 @@ from garage_lite.web.s3.handlers import (
     tagging,
     unconfigured,
 )
+from garage_lite.web.s3.handlers.long_keys import check_long_key
 from garage_lite.web.s3.handlers.object_access import check_object
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -187,6 +189,8 @@ async def _dispatch(
     except NoSuchBucket:
         await catalog.fetch_latest()
         authorize(context, request)
+    if len(request.key) > KEY_BYTES_MAX:
+        await check_long_key(context.objects, request.bucket.id, request.key)
     operation = request.operation
     handler = HANDLERS.get(operation.name)
     if handler is None:

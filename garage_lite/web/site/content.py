@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import AccessDenied
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER, ObjectVersion
 from garage_lite.core.store.objects.requests import etag_matches
 from garage_lite.core.store.objects.sse_c import check_key
@@ -56,7 +56,7 @@ async def has_readable_object(source: PageSource, key: bytes, may_read: ReadChec
 
 async def find(source: PageSource, key: bytes) -> ObjectVersion | None:
     """Return the current version of a key, or None if there is none or it is a delete marker."""
-    return await source.page(key) if 0 < len(key) <= KEY_BYTES_MAX else None
+    return await source.page(key) if 0 < len(key) <= STORED_KEY_BYTES_MAX else None
 
 
 async def serve_page(source: PageSource, request: PageRequest) -> HttpResponse | None:

@@ -76,7 +76,7 @@ from garage_lite.core.table.cas import AliasChange, AliasWrite, Edit, change_ali
 from garage_lite.core.table.preconditions import Checks, Precondition
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun, runs_of
 from garage_lite.core.table.read_merge import MergedRead, ReadResponse, highest_counters
-from garage_lite.core.table.schema import Change, Update, View, is_catalog, is_local
+from garage_lite.core.table.schema import Change, Update, View, is_catalog, is_large_batch, is_local
 from garage_lite.core.table.specs import EMPTY_IS_REMOVED, is_placed_with_blocks
 from garage_lite.core.table.version_history import decode_versions, newest_live_version
 
@@ -253,6 +253,8 @@ class QuorumTables:
         try:
             clocks = await self._tables.active.newest_clocks([prefix for prefix, _ in writes])
             rows = [row for prefix, stamped in writes for row in stamped(clocks.get(prefix, 0))]
+            if is_large_batch(rows):
+                return False
             await self._tables.write(rows, checks=checks)
         except GarageLiteError as error:
             if may_concern_one_row(error):

@@ -36,7 +36,7 @@ from garage_lite.core.table.cas import Edit
 from garage_lite.core.table.listing.summary import without_disputed
 from garage_lite.core.table.preconditions import Checks, Precondition, check_all
 from garage_lite.core.table.read_merge import MergedRead, merge_responses
-from garage_lite.core.table.schema import Change, Update, View
+from garage_lite.core.table.schema import Change, Update, View, is_large_batch
 from garage_lite.core.table.version_history import (
     decode_versions,
     newest_live_version,
@@ -120,8 +120,11 @@ class SingleNodeTables:
         """Write several small writes in one record, and return whether that was possible."""
         if self._tables.active is not self:
             return False
+        changes = [row for rows in writes for row in rows()]
+        if is_large_batch(changes):
+            return False
         try:
-            await self._tables.write([row for rows in writes for row in rows()], checks=checks)
+            await self._tables.write(changes, checks=checks)
         except DamagedRow:
             return False  # One damaged key must not fail the others.
         return True

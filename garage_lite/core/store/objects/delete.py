@@ -71,7 +71,7 @@ from garage_lite.core.store.objects.requests import WriteCondition, check_write
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import rewritten_timestamp
 from garage_lite.core.table.preconditions import Precondition, versioning_known
-from garage_lite.core.table.schema import Update
+from garage_lite.core.table.schema import Update, bounded_parts, row_bytes
 from garage_lite.core.table.version_history import (
     decode_versions,
     live_version_by_id,
@@ -183,7 +183,8 @@ async def remove_plainly(
     while removals and not may_hold_locks(bucket):
         try:
             checks = [versioning_known(bucket)]
-            await tables.write(removals, guard, checks=checks, deletes_only=True, new=False)
+            for part in bounded_parts(removals, row_bytes):
+                await tables.write(part, guard, checks=checks, deletes_only=True, new=False)
             return True
         except VersioningChanged:
             if is_retry:

@@ -61,6 +61,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions import rename_plan as plan
 from garage_lite.core.store.versions.rename_copy import Place, VersionCopy, turn
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
+from garage_lite.core.table.schema import bounded_parts, row_bytes
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.wire.features import Feature
 
@@ -387,6 +388,12 @@ class _Rename:
     async def _remove_unchanged(self, versions: Versions) -> bool:
         """Return False instead if one of them is found to have changed since it was read."""
         storage, prefix = self._storage, self._source
+        parts = bounded_parts(versions, lambda version: row_bytes(removal_of(prefix, version)))
+        if len(parts) > 1:
+            for part in reversed(parts):
+                if not await self._remove_unchanged(part):
+                    return False
+            return True
         read = {version.timestamp: version.attributes for version in versions}
 
         def check(alive: Versions, version: ObjectVersion) -> bool:

@@ -41,7 +41,7 @@ from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
-from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.table.schema import Change, Update, bounded_parts, row_bytes
 from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -133,8 +133,8 @@ async def settle(tables: TableCoordinator, key: bytes) -> None:
         if not tables.active.stores(rowkeys.partition_of_row(cause)):
             raise Unavailable("this node no longer stores the version")
 
-    if confirmations:
-        await tables.write(confirmations, check_still_replica, deletes_only=True, new=False)
+    for part in bounded_parts(confirmations, row_bytes):
+        await tables.write(part, check_still_replica, deletes_only=True, new=False)
 
 
 async def _check_version(tables: TableCoordinator, cause: bytes, removed: bytes) -> CascadeAction:

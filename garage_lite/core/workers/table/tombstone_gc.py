@@ -29,7 +29,7 @@ from garage_lite.core.model.rowkeys import (
     undecided_row,
 )
 from garage_lite.core.sync.digest import shard_of
-from garage_lite.core.table.schema import Change, Removal
+from garage_lite.core.table.schema import Change, Removal, bounded_parts, row_bytes
 from garage_lite.core.table.tombstones import (
     done,
     due_before,
@@ -174,7 +174,8 @@ class TombstoneGcWorker:
                 rows.append((row_of(queue_key), value))
         dropped: list[tuple[bytes, bytes]] = []
         try:
-            dropped = await self._calls.collect(owners, rows) if rows else []
+            for part in bounded_parts(rows, row_bytes):
+                dropped += await self._calls.collect(owners, part)
         except (Unavailable, PeerFailed) as error:
             log.debug("%d tombstones are not forgotten yet: %s", len(rows), error)
         self._collected += len(dropped)

@@ -42,7 +42,8 @@ from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
 
 CONNECTIONS_MAX: Final = 32
 READ_BUFFER_BYTES: Final = 128 * 1024
-HEADER_BYTES_MAX: Final = 32 * 1024
+HEADER_BYTES_MAX: Final = 512 * 1024
+"""Garage stores whatever fits into a request's head of 408 KiB."""
 HEADERS_MAX: Final = 1024
 ERROR_BYTES_MAX: Final = 64 * 1024
 DOCUMENT_STALLS_MAX: Final = 15

@@ -14,12 +14,12 @@ from typing import Final, TypeVar
 
 from garage_lite.core import errors
 from garage_lite.core.ids import BucketId
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model import tags
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import IMPORTED, NULL_VERSION_ID, ObjectVersion
-from garage_lite.core.model.rowkeys import object_prefix
+from garage_lite.core.model.rowkeys import is_storable_key, object_prefix
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.pages import ListEntry, VersionEntry, VersionListMarker
 from garage_lite.core.store.listing.service import Listing
@@ -285,12 +285,12 @@ class LocalDestination:
 
 def _check_key(key: str) -> None:
     try:
-        size = len(key.encode())
+        name = key.encode()
     except UnicodeEncodeError:
         raise ObjectError("The key is not valid UTF-8. Rename the object at the source.") from None
-    if size > KEY_BYTES_MAX:
+    if not is_storable_key(name):
         raise ObjectError(
-            f"The key is longer than {KEY_BYTES_MAX} bytes. Rename the object at the source."
+            f"The key is longer than {STORED_KEY_BYTES_MAX} bytes. Rename the object at the source."
         )
 
 

@@ -16,7 +16,13 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core import errors
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, VersionId
-from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX
+from garage_lite.core.limits import (
+    HEADER_BYTES_MAX,
+    KEY_BYTES_MAX,
+    MIB,
+    OBJECT_BYTES_MAX,
+    STORED_HEADERS_BYTES_MAX,
+)
 from garage_lite.core.model import tags
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import is_lock_enabled
@@ -29,6 +35,8 @@ from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, Wr
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.wire.features import Feature
+from garage_lite.services.transfer.engine.headers import header_bytes, largest_beyond
 from garage_lite.services.transfer.engine.interfaces import (
     Details,
     Entry,
@@ -42,7 +50,6 @@ from garage_lite.services.transfer.engine.interfaces import (
 from garage_lite.services.transfer.importing.content import EtagCheck, SourceBody
 from garage_lite.services.transfer.importing.differences import differences
 from garage_lite.services.transfer.importing.plan import parse_etag
-from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import MTIME_MS_MAX, stored_headers
 
 log = logging.getLogger(__name__)
@@ -80,11 +87,6 @@ def local_errors() -> Iterator[None]:
         raise FatalError(f"This cluster cannot store the data: {error.message}") from error
     except (errors.NodeError, errors.Conflict, errors.NoSuchUpload) as error:
         raise TemporaryError(f"This cluster cannot store the data: {error.message}") from error
-    except S3Error as error:
-        cause = error.message.rstrip(".")
-        raise ObjectError(
-            f"The object cannot be stored here: {cause}. Change its metadata at the source."
-        ) from error
     except errors.CallerError as error:
         raise ObjectError(f"The object cannot be stored here: {error.message}") from error
 
@@ -148,6 +150,8 @@ class VersionWriter:
 
         async def attempt() -> ObjectVersion:
             with local_errors():
+                if len(self._key) > KEY_BYTES_MAX:
+                    self._require_support()
                 if entry.is_marker:
                     return await self._write_marker(bucket, guard)
                 if sizes:
@@ -167,6 +171,20 @@ class VersionWriter:
     ) -> contextlib.aclosing[SourceBody]:
         body = SourceBody(self._source, self._entry, start, end, self._transfer, verify)
         return contextlib.aclosing(body)
+
+    def _stored(self, headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+        """Return the headers to store. `differences` reports the others. Raises NotAllowedHere."""
+        kept = dict(stored_headers(headers, is_import=True))
+        for name in largest_beyond(kept, STORED_HEADERS_BYTES_MAX):
+            del kept[name]
+        if header_bytes(kept.items()) > HEADER_BYTES_MAX:
+            self._require_support()
+        return tuple(kept.items())
+
+    def _require_support(self) -> None:
+        """Older nodes could neither serve nor delete an object that no client could have sent."""
+        if (features := self._target.storage.features) is not None:
+            features.require_storable(Feature.LARGE_IMPORTS)
 
     async def _attributes(self, bucket: Bucket, headers: Mapping[str, str]) -> LwwMap[Any]:
         details = await self._transfer.retry(lambda: self._source.details(self._entry, headers))
@@ -194,7 +212,7 @@ class VersionWriter:
                 bucket,
                 self._key,
                 body,
-                stored_headers(headers),
+                self._stored(headers),
                 guard=guard,
                 attributes=await self._attributes(bucket, headers),
                 origin=self._origin,
@@ -210,7 +228,7 @@ class VersionWriter:
         attributes = await self._attributes(bucket, headers)
         upload, _ = await target.uploads.create(
             CreateUploadRequest(
-                bucket, self._key, target.initiator, stored_headers(headers), attributes=attributes
+                bucket, self._key, target.initiator, self._stored(headers), attributes=attributes
             )
         )
         try:

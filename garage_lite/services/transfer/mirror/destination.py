@@ -27,13 +27,14 @@ from typing import Final, Protocol, TypeVar
 from urllib.parse import quote, urlencode
 
 from garage_lite.core.errors import IncompleteBody
-from garage_lite.core.limits import MIB
+from garage_lite.core.limits import METADATA_BYTES_MAX, MIB
 from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER
 from garage_lite.core.ports import Buffer
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.documents import Head
 from garage_lite.services.transfer.client.providers import STRICTEST_PARTS, PartRules
 from garage_lite.services.transfer.client.s3 import S3Client
+from garage_lite.services.transfer.engine.headers import largest_beyond
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
@@ -63,6 +64,11 @@ _COMPARED: Final = STORED - {"expires", REDIRECT_LOCATION_HEADER, "x-amz-storage
 _DENIALS_MAX: Final = 32
 _NO_TAGS: Final = "The server does not store object tags, or does not allow this key to use them."
 _NO_REDIRECT: Final = "The server does not store website redirects, so the copy has none."
+_NO_LARGE_HEADERS: Final = (
+    "The server does not store headers of this size, so the copy lacks the largest of them."
+)
+_SAFE_BYTES: Final = METADATA_BYTES_MAX - 64
+"""What every server stores, with room for SOURCE_ETAG."""
 SAME_NAME: Final = (
     "The server stores this key and another one under the same name, so only one of them has a"
     " copy. Rename one of them here."
@@ -99,6 +105,12 @@ def _comparable(headers: Mapping[str, str]) -> dict[str, str]:
         for name, value in headers.items()
         if value and name != SOURCE_ETAG and (name in _COMPARED or name.startswith("x-amz-meta-"))
     }
+
+
+def _is_too_large(cause: BaseException | None) -> bool:
+    return isinstance(cause, errors.RemoteError) and (
+        cause.status == 431 or cause.code in ("MetadataTooLarge", "RequestHeaderSectionTooLarge")
+    )
 
 
 async def _has(source: TransferSource, key: str, transfer: KeyTransfer) -> bool:
@@ -286,6 +298,9 @@ class RemoteDestination:
                     and spans != part_spans(copy.entry.size, sizes, STRICTEST_PARTS)
                 ):
                     self._part_rules = STRICTEST_PARTS
+                elif _is_too_large(cause) and (names := largest_beyond(copy.headers, _SAFE_BYTES)):
+                    copy.headers = {n: v for n, v in copy.headers.items() if n not in names}
+                    copy.transfer.note(_NO_LARGE_HEADERS)
                 else:
                     raise
 

@@ -17,7 +17,7 @@ from garage_lite.core.errors import (
     NoSuchBucket,
     Unavailable,
 )
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
@@ -91,6 +91,13 @@ def requested_key(ctx: RequestContext) -> bytes:
     return key_from(ctx.request.query.get("key", ""))
 
 
+def new_key(ctx: RequestContext) -> bytes:
+    """Like `requested_key`, for an upload. Only an import may exceed AWS's limit."""
+    if len(key := requested_key(ctx)) > KEY_BYTES_MAX:
+        raise KeyTooLong
+    return key
+
+
 def key_from(text: object) -> bytes:
     """Validate and encode an object key from JSON or a query string. Raises AdminError or
     KeyTooLong."""
@@ -100,7 +107,7 @@ def key_from(text: object) -> bytes:
         key = text.encode()
     except UnicodeEncodeError as error:
         raise bad_request("a key is not valid text") from error
-    if len(key) > KEY_BYTES_MAX:
+    if len(key) > STORED_KEY_BYTES_MAX:
         raise KeyTooLong
     return key
 

@@ -23,6 +23,7 @@ from garage_lite.core.store.multipart.service import (
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     key_from,
+    new_key,
     object_handler,
     requested_files,
     requested_key,
@@ -70,7 +71,7 @@ async def present(ctx: RequestContext) -> web.StreamResponse:
 
 async def put(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as an object."""
-    files, key = await requested_files(ctx), requested_key(ctx)
+    files, key = await requested_files(ctx), new_key(ctx)
     with closing(request_body(ctx)) as body:
         version = await files.write(key, body, _headers(ctx, key))
     return as_json({"size": version.size, "etag": version.etag_text, "content": version.id.hex()})
@@ -81,7 +82,7 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
 
     The response has the upload id and the size of every part but the last.
     """
-    files, key = await requested_files(ctx), requested_key(ctx)
+    files, key = await requested_files(ctx), new_key(ctx)
     size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
         raise bad_request("`size` must be the file size in bytes")

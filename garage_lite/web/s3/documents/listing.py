@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.s3.protocol.errors import S3Error
 
@@ -30,7 +30,7 @@ def decode_token(token: str) -> ListMarker:
         data[1:].decode()
     except (binascii.Error, ValueError):
         data = b""
-    if data[:1] not in (b"i", b"x") or len(data) > KEY_BYTES_MAX + 1:
+    if data[:1] not in (b"i", b"x") or len(data) > STORED_KEY_BYTES_MAX + 1:
         raise S3Error(
             "InvalidArgument",
             "The continuation token provided is incorrect",

@@ -13,6 +13,7 @@ acl           canned ACLs of buckets and objects
 object_access the access checks that need the stored object
 cors          CORS preflight requests and response headers
 expiration    the headers that announce the effect of lifecycle rules
+long_keys     keys beyond AWS's limit
 object_lock   retention and legal holds
 unconfigured  GET operations for unsupported settings
 """

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.model.objects import ObjectVersion
@@ -17,6 +18,7 @@ from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.auth.permissions import check_owner
 from garage_lite.web.s3.handlers.expiration import expiration_headers
+from garage_lite.web.s3.handlers.long_keys import check_long_key
 from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
 from garage_lite.web.s3.handlers.object_access import authorize_copy
 from garage_lite.web.s3.handlers.put import require_whole_object
@@ -159,6 +161,7 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
         key = stored_key(bucket, parse_copy_source(text.replace("+", "%2B"))[1])
     authorize = await authorize_copy(context, RequestFacts(request, (bucket, key, version_id)))
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
+    await check_long_key(context.objects, bucket.id, key)
     return CopySource(
         bucket=bucket.id,
         key=key,
@@ -197,5 +200,5 @@ def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:
             ("ArgumentName", "x-amz-copy-source"),
             ("ArgumentValue", text.encode("utf-8", "replace").decode()),
         )
-    check_key(key)
+    check_key(key, STORED_KEY_BYTES_MAX)
     return name, key, parameter or None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, KeyTooLong
-from garage_lite.core.limits import DELETE_KEYS_MAX, KEY_BYTES_MAX, XML_BYTES_MAX
+from garage_lite.core.limits import DELETE_KEYS_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.model.object_lock.retention import with_initial_lock
@@ -17,6 +17,7 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import may_bypass, requested_lock
 from garage_lite.web.s3.handlers.expiration import expiration_headers
+from garage_lite.web.s3.handlers.long_keys import check_long_key
 from garage_lite.web.s3.handlers.object_access import authorize_target
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
@@ -161,11 +162,10 @@ async def _refusal(context: S3Context, request: S3Request, item: DeleteKey) -> C
     """Return the reason why one key of a DeleteObjects request may not be deleted, if any."""
     if not item.key:
         return InvalidArgument("The key must not be empty.")
-    if len(item.key) > KEY_BYTES_MAX:
-        return KeyTooLong()
     try:
+        await check_long_key(context.objects, request.bucket.id, item.key)
         await authorize_target(context, _facts(request, item))
-    except AccessDenied as error:
+    except (AccessDenied, KeyTooLong) as error:
         return error
     return None
 

@@ -16,7 +16,7 @@ from contextlib import aclosing
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchKey
-from garage_lite.core.limits import KEY_BYTES_MAX, LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX
+from garage_lite.core.limits import LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
@@ -52,7 +52,7 @@ async def serve(visit: Visit) -> HttpResponse:
 
 def _key(visit: Visit, path: str) -> bytes:
     key = (visit.link.key + path).encode(errors="replace")
-    if len(key) > KEY_BYTES_MAX:
+    if len(key) > STORED_KEY_BYTES_MAX:
         raise Refusal(404, "links.not_in_folder")
     return key
 

@@ -84,6 +84,7 @@ CANNED_ACLS: Final = frozenset(
         "log-delivery-write",
     ]
 )
+_REDIRECT_STARTS: Final = ("/", "http://", "https://")
 _SSE_HEADER: Final = "x-amz-server-side-encryption"
 KMS_ALGORITHMS: Final = frozenset(["aws:kms", "aws:kms:dsse"])
 _KMS_KEY_HEADER: Final = "x-amz-server-side-encryption-aws-kms-key-id"
@@ -194,11 +195,14 @@ def kms_not_implemented(*details: tuple[str, str]) -> S3Error:
     )
 
 
-def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+def stored_headers(
+    headers: Mapping[str, str], *, is_import: bool = False
+) -> tuple[tuple[str, str], ...]:
     """Return the request headers that are stored with an object.
 
     A value that is not UTF-8 is read as Latin-1, in which browsers send headers.
-    Raises MetadataTooLarge or InvalidArgument.
+    Raises MetadataTooLarge or InvalidArgument. An import has a limit of its own, and leaves out an
+    invalid redirect.
     """
     kept: list[tuple[str, str]] = []
     size = 0
@@ -213,13 +217,15 @@ def stored_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
             size += len(name) - len("x-amz-meta-") + length
         elif name == "content-encoding":
             value = without_aws_chunked(value)
-        elif name == REDIRECT_LOCATION_HEADER:
-            _check_redirect(value)
+        elif name == REDIRECT_LOCATION_HEADER and not value.lower().startswith(_REDIRECT_STARTS):
+            if is_import:
+                continue
+            raise _invalid_redirect()
         elif name == STORAGE_CLASS_HEADER and (value == STANDARD or value not in STORAGE_CLASSES):
             continue
         if value or user:
             kept.append((name, value))
-    if size > METADATA_BYTES_MAX:
+    if size > METADATA_BYTES_MAX and not is_import:
         raise S3Error(
             "MetadataTooLarge",
             "Your metadata headers exceed the maximum allowed metadata size",
@@ -241,12 +247,11 @@ def without_aws_chunked(encoding: str) -> str:
     return ", ".join([part for part in parts if part and part.lower() != "aws-chunked"])
 
 
-def _check_redirect(location: str) -> None:
-    if not location.lower().startswith(("/", "http://", "https://")):
-        raise S3Error(
-            "InvalidArgument",
-            "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.",
-        )
+def _invalid_redirect() -> S3Error:
+    return S3Error(
+        "InvalidArgument",
+        "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.",
+    )
 
 
 def validator_headers(version: ObjectVersion) -> list[tuple[str, str]]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -293,9 +293,9 @@ def decode_query_part(text: str) -> bytes:
     return unquote_to_bytes(text.replace("+", " ").encode("utf-8", "surrogateescape"))
 
 
-def check_key(key: bytes) -> None:
-    """Raise KeyTooLong if the key exceeds 1,024 bytes."""
-    if len(key) > KEY_BYTES_MAX:
+def check_key(key: bytes, bytes_max: int = KEY_BYTES_MAX) -> None:
+    """Raise KeyTooLong if the key exceeds `bytes_max`."""
+    if len(key) > bytes_max:
         raise KeyTooLong
 
 
@@ -332,7 +332,7 @@ def _split_path(path: str, host_bucket: str | None) -> tuple[str | None, bytes]:
         text, _, rest = rest.lstrip("/").partition("/")
         host_bucket = (text if is_plain else decode_name(text).decode()) or None
     key = rest.encode() if is_plain else decode_name(rest)
-    check_key(key)
+    check_key(key, STORED_KEY_BYTES_MAX)  # See handlers/long_keys.py.
     return host_bucket, key
 
 
