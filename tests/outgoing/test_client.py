@@ -24,6 +24,7 @@ from garage_lite.web.server_messages import translate_message
 from tests.outgoing.servers import CALLERS, NAME, configure, http_server, outcome, proxy_server
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("caller", CALLERS)
 async def test_every_caller_uses_the_authority_and_the_proxy(caller, pair):
     async with http_server(pair) as server, proxy_server() as proxy:
