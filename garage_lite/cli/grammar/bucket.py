@@ -38,6 +38,7 @@ COMMANDS: Final = (
         Option(("--to",), _TIME_EXAMPLES, "TIME", required=True),
         value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
         flag("--yes", "Restore; without this, only show a preview"),
+        shows=True,
         run="remote.bucket_restore:restore",
     ),
     command(
@@ -45,6 +46,7 @@ COMMANDS: Final = (
         "Follow the latest restore of a bucket and show its report",
         BUCKET,
         flag("--cancel", "Stop the running restore and previews"),
+        shows=True,
         run="remote.bucket_restore:status",
     ),
     command(
@@ -163,6 +165,7 @@ COMMANDS: Final = (
         value_option("--key", "KEY_ID", "The id of the stolen key, which may be deleted already"),
         flag("--all-keys", "Remove every write of that period, whoever made it"),
         flag("--yes", "Remove; without this, only show a preview"),
+        shows=True,
         run="remote.bucket_restore:purge_writes",
     ),
     command(

@@ -17,6 +17,7 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.time_left import amount_text
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.fields import format_date
 
 _PENDING: Final = (
@@ -100,7 +101,7 @@ async def restore_files(context: Context, api: Api) -> None:
     job = await api.call_by_name("RestoreFromBackup", request, named=False)
     job = await wait_for_job(
         api,
-        "ListBackupRestores",
+        ops.ListBackupRestores({"bucketId": job["bucketId"]}),
         job,
         _progress_text,
         logged=True,
@@ -122,7 +123,7 @@ async def restore_files(context: Context, api: Api) -> None:
     check_outcome(job, "object", "restored")
 
 
-def _progress_text(job: dict[str, Any]) -> str:
+def _progress_text(job: Any) -> str:
     if job.get("isPaused"):
         return "Paused. `garage-lite backup resume` continues it."
     if job.get("waitingFor"):

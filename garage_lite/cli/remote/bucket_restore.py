@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -25,22 +25,37 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import Call, ops
 
-Job = dict[str, Any]
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.objects import (
+        BucketJobStatus,
+        BucketPurge,
+        BucketRestore,
+        BucketRestoreTally,
+        PurgeBucketWritesRequest,
+        RestoreBucketRequest,
+    )
+
+Job = TypeVar("Job", bound="BucketJobStatus")
 
 
 async def restore(context: Context, api: Api) -> None:
     values = context.values
     to = _time("--to", values["to"])
-    bucket = await api.untyped_find_bucket(values["bucket"])
-    request = {"bucketId": bucket["id"], "to": to, "prefix": values["prefix"]}
+    bucket = await api.find_bucket(values["bucket"])
+    request: RestoreBucketRequest = {
+        "bucketId": bucket["id"],
+        "to": to,
+        "prefix": values["prefix"],
+        "confirm": values["yes"],
+    }
     try:
-        job = await api.call_by_name(
-            "RestoreBucket", {**request, "confirm": values["yes"]}, named=False
-        )
+        job = await api.call(ops.RestoreBucket(request), named=False)
     except CommandFailed as error:
         raise CommandFailed(f"cannot restore to {format_time(to)}: {error}") from error
     job = await _follow(api, values["bucket"], job)
+    context.json.show(job)
     check_outcome(job, "object", "restored")
     if not (job["restored"]["objects"] or job["deleted"]["objects"]):
         print("\nThere is nothing to change.")
@@ -55,33 +70,36 @@ async def restore(context: Context, api: Api) -> None:
 
 async def status(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await api.untyped_find_bucket(name)
-    jobs = await api.call_by_name("ListBucketRestores", {"bucketId": bucket["id"]})
+    bucket = await api.find_bucket(name)
+    jobs = await api.call(ops.ListBucketRestores({"bucketId": bucket["id"]}))
     running = [job for job in jobs if job["state"] == "running"]
     if context.values["cancel"]:
         if not running:
             raise CommandFailed("No restore of this bucket is running on this node.")
         for job in running:
-            await api.call_by_name(
-                "CancelBucketRestore", {"bucketId": bucket["id"], "id": job["id"]}
-            )
+            await api.call(ops.CancelBucketRestore({"bucketId": bucket["id"], "id": job["id"]}))
+        ended = []
         for job in running:
-            print(f"\nState: {(await _follow(api, name, job))['state']}")
+            ended.append(await _follow(api, name, job))
+            print(f"\nState: {ended[-1]['state']}")
+        context.json.show(ended)
         return
     restores = [job for job in jobs if not job["preview"]]
     if not restores:
         raise CommandFailed("This node has no report of a restore of this bucket.")
-    check_outcome(await _follow(api, name, restores[0]), "object", "restored")
+    job = await _follow(api, name, restores[0])
+    context.json.show(job)
+    check_outcome(job, "object", "restored")
 
 
-async def _follow(api: Api, name: str, job: Job) -> Job:
+async def _follow(api: Api, name: str, job: BucketRestore) -> BucketRestore:
     """Show a job's progress until it ends. Print its report and return its final state."""
     print(f"==== {'PREVIEW' if job['preview'] else 'RESTORE'} ====")
     rows: list[Row] = [("Bucket:", name)]
     rows += [("Prefix:", job["prefix"])] if job["prefix"] else []
     print_table([*rows, ("State at:", f"{format_time(job['to'])} ({format_time_utc(job['to'])})")])
 
-    def progress(job: Job) -> str:
+    def progress(job: BucketRestore) -> str:
         changes = job["restored"]["objects"] + job["deleted"]["objects"]
         return (
             f"{format_count(job['examined'], 'key')} examined, "
@@ -90,7 +108,8 @@ async def _follow(api: Api, name: str, job: Job) -> Job:
 
     stop = _command("bucket", "restore-status", name, "--cancel")
     interrupted = f"\nThe node continues. To stop it, run: {stop}"
-    job = await wait_for_job(api, "ListBucketRestores", job, progress, interrupted=interrupted)
+    listing = ops.ListBucketRestores({"bucketId": job["bucketId"]})
+    job = await wait_for_job(api, listing, job, progress, interrupted=interrupted)
     _print_report(job)
     return job
 
@@ -103,12 +122,15 @@ async def purge_writes(context: Context, api: Api) -> None:
             "Give either --key with the id of the stolen key, or --all-keys. A preview without"
             " them lists the keys that have written."
         )
-    request = {"accessKeyId": key, "allKeys": values["all_keys"]}
-    request["after"] = _time("--after", values["after"])
-    request["before"] = None if values["before"] is None else _time("--before", values["before"])
-    request["bucketId"] = (await api.untyped_find_bucket(name))["id"]
-    operation = "PurgeBucketWrites" if values["yes"] else "PreviewBucketPurge"
-    job = await api.call_by_name(operation, request, named=False)
+    request: PurgeBucketWritesRequest = {
+        "accessKeyId": key,
+        "allKeys": values["all_keys"],
+        "after": _time("--after", values["after"]),
+        "before": None if values["before"] is None else _time("--before", values["before"]),
+        "bucketId": (await api.find_bucket(name))["id"],
+    }
+    operation = ops.PurgeBucketWrites if values["yes"] else ops.PreviewBucketPurge
+    job = await api.call(operation(request), named=False)
     print(f"==== {'PREVIEW' if job['preview'] else 'PURGE'} ====")
     rows: list[Row] = [("Bucket:", name), ("Written by:", key or "any key, or the console")]
     for title, time in (("After:", job["after"]), ("Before:", job["before"])):
@@ -116,20 +138,21 @@ async def purge_writes(context: Context, api: Api) -> None:
     print_table(rows)
     job = await wait_for_job(
         api,
-        "ListBucketPurges",
+        ops.ListBucketPurges({"bucketId": job["bucketId"]}),
         job,
         lambda job: f"{format_count(job['examined'], 'version')} examined",
         cancel=partial(
-            api.call_by_name, "CancelBucketPurge", {"bucketId": job["bucketId"], "id": job["id"]}
+            api.call, ops.CancelBucketPurge({"bucketId": job["bucketId"], "id": job["id"]})
         ),
         interrupted="\nThe job was stopped. Run the command again to finish it.",
     )
+    context.json.show(job)
     _print_purge(job)
     _advise_after_purge(name, job, is_chosen=bool(key or values["all_keys"]))
     check_outcome(job, "version", "removed")
 
 
-def _print_purge(job: Job) -> None:
+def _print_purge(job: BucketPurge) -> None:
     verb = "to remove" if job["preview"] else "removed"
     tallies = [
         (f"Versions {verb}", job["versions"]),
@@ -145,9 +168,9 @@ def _print_purge(job: Job) -> None:
     print_section("ALL WRITES IN THAT PERIOD", ("Key", "Name", "Writes", "Size"), rows)
 
 
-def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
+def _advise_after_purge(name: str, job: BucketPurge, *, is_chosen: bool) -> None:
     key, writers = job["accessKeyId"], {each["accessKeyId"]: each for each in job["writers"]}
-    if key in writers and writers[key]["name"] is not None:
+    if key and key in writers and writers[key]["name"] is not None:
         print(f"\nThe key can still write. Delete it:\n  {_command('key', 'delete', '--yes', key)}")
     if key and None in writers:
         print(
@@ -159,7 +182,7 @@ def _advise_after_purge(name: str, job: Job, *, is_chosen: bool) -> None:
         print(f"\nTo make the earlier versions current beside those that stay, run:\n  {restore}")
     if job["state"] != "finished":
         return
-    if not any(job[kind]["objects"] for kind in ("versions", "deleteMarkers", "uploads")):
+    if not any(each["objects"] for each in (job["versions"], job["deleteMarkers"], job["uploads"])):
         print("\nThere is nothing that can be removed.")
     elif job["preview"]:
         words = ["bucket", "purge-writes", name, "--after", job["after"]]
@@ -180,9 +203,12 @@ def _time(option: str, text: str) -> str:
 
 
 async def wait_for_job(
-    api: Api, listing: str, job: Job, progress: Callable[[Job], str], **on_ctrl_c: Any
+    api: Api, listing: Call[list[Job]], job: Job, progress: Callable[[Job], str], **on_ctrl_c: Any
 ) -> Job:
-    """Show a job's warnings, and its progress until it ends. Return its final state."""
+    """Show a job's warnings, and its progress until it ends. Return its final state.
+
+    `listing` returns the jobs of its kind. `follow` explains the other arguments.
+    """
     first = job["warnings"]
     for warning in first:
         print_warning(warning["message"])
@@ -193,15 +219,14 @@ async def wait_for_job(
     return job
 
 
-async def _refresh(api: Api, listing: str, job: Job) -> Job:
-    jobs: list[Job] = await api.call_by_name(listing, {"bucketId": job["bucketId"]})
-    for found in jobs:
+async def _refresh(api: Api, listing: Call[list[Job]], job: Job) -> Job:
+    for found in await api.call(listing):
         if found["id"] == job["id"]:
             return found
     raise CommandFailed("The node no longer knows this job. Run the command again.")
 
 
-def _print_report(job: Job) -> None:
+def _print_report(job: BucketRestore) -> None:
     titles = ("Restored", "Marked as deleted", "Not restored")
     if job["preview"]:
         titles = ("To restore", "To mark as deleted", "Cannot be restored")
@@ -209,7 +234,12 @@ def _print_report(job: Job) -> None:
     print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], titles[2])
 
 
-def print_tallies(job: Job, tallies: list[tuple[str, Any]], more: list[Row], failed: str) -> None:
+def print_tallies(
+    job: BucketJobStatus,
+    tallies: list[tuple[str, BucketRestoreTally]],
+    more: list[Row],
+    failed: str,
+) -> None:
     rows: list[Row] = [
         (f"{title}:", f"{tally['objects']} ({format_size(tally['bytes'])})")
         for title, tally in tallies
@@ -228,7 +258,7 @@ def _print_keys(title: str, lines: list[str], total: int) -> None:
         print(f"... and {total - len(lines)} more")
 
 
-def check_outcome(job: Job, noun: str, verb: str) -> None:
+def check_outcome(job: BucketJobStatus, noun: str, verb: str) -> None:
     """Raise CommandFailed if the job did not do all that it was asked to."""
     if job["state"] != "finished":
         reason = job["error"] or "It was canceled."

@@ -17,7 +17,7 @@ from garage_lite.services.backup.destinations import import_in_thread
 from garage_lite.services.backup.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.service import BackupService
-from garage_lite.web.admin.handlers.bucket_restore import cancel_job, job_json
+from garage_lite.web.admin.handlers.bucket_restore import cancel_job, job_json, tally_json
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -170,11 +170,13 @@ async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
 @untyped_changes("CancelBackupRestore", password=False)
 async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
     missing = "This node has no restore of this bucket with that id."
-    return await _restore_json(context, await cancel_job(context, fields, RESTORE_KIND, missing))
+    request: Any = {"id": fields.text("id"), "bucketId": fields.text("bucketId")}
+    fields.end()
+    return await _restore_json(context, await cancel_job(context, request, RESTORE_KIND, missing))
 
 
 async def _restore_json(context: AdminContext, report: BucketReport) -> dict[str, Any]:
-    shown = {name: value for name, value in job_json(report).items() if name != "preview"}
+    shown = {**job_json(report), **{each: tally_json(report, each) for each in report.tallies}}
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
     position = job.saved_position() if job else report.request.get(POSITION, {})
     address = report.request["destination"]

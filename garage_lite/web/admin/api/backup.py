@@ -4,9 +4,8 @@ from typing import Literal, NotRequired, TypedDict
 
 from garage_lite.web.admin.api.common import Count, DateTime
 from garage_lite.web.admin.api.objects import (
-    BucketRestoreFailure,
+    BucketJobStatus,
     BucketRestoreTally,
-    BucketRestoreWarning,
 )
 
 
@@ -92,32 +91,13 @@ class RestoreFromBackupRequest(TypedDict):
     """True to replace the objects that differ from the backup"""
 
 
-class BackupRestore(TypedDict):
+class BackupRestore(BucketJobStatus):
     """Garage Lite: a restore of objects from a backup, and its progress"""
 
-    id: str
-    """Job ID"""
-    bucketId: str
-    """Bucket ID"""
-    startedAt: DateTime
-    """When the job started"""
-    state: Literal["running", "finished", "canceled", "failed"]
-    """`finished` means that every key was examined; see also `failed`"""
-    error: str | None
-    """Why the job failed"""
     unchanged: Count
     """Objects that need no change"""
-    failed: Count
-    """Keys that could not be restored"""
-    failures: list[BucketRestoreFailure]
-    """Up to 100 of the failed keys"""
     destination: str
     """A scheduled destination"""
-    examined: Count
-    """Objects of the backup examined so far"""
-    warnings: list[BucketRestoreWarning]
-    """With the code `incomplete` if the generation lacks data, or `damaged` for a key range that
-    can't be read"""
     restored: BucketRestoreTally
     """Objects that were copied from the backup"""
     kept: BucketRestoreTally

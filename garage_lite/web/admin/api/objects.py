@@ -1,8 +1,8 @@
 """The types of the Admin API operations on objects, and on restoring or purging them."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import Count, DateTime
+from garage_lite.web.admin.api.common import Count, DateTime, Schema
 
 
 class RestoreBucketRequest(TypedDict):
@@ -47,39 +47,46 @@ class BucketRestoreFailure(TypedDict):
     """The reason in English"""
 
 
-class BucketRestore(TypedDict):
-    """Garage Lite: a restore or a preview, and its progress"""
+class BucketJobStatus(TypedDict):
+    """Garage Lite: what every job on a bucket's objects reports"""
 
     id: str
     """Job ID"""
     bucketId: str
     """Bucket ID"""
+    startedAt: DateTime
+    """When the job started"""
+    state: Annotated[str, Schema(enum=["running", "finished", "canceled", "failed"])]
+    """`finished` means that every key was examined; see also `failed`"""
+    error: str | None
+    """Why the job failed"""
+    examined: Count
+    """Keys examined so far; for a purge, versions and delete markers"""
+    failed: Count
+    """Keys that could not be restored; for a purge, versions that stay because they are locked or
+    dated in the future"""
+    failures: list[BucketRestoreFailure]
+    """Up to 100 of those"""
+    warnings: list[BucketRestoreWarning]
+    """Reasons why versions may be gone. A restore from a backup has the code `incomplete` if the
+    generation lacks data, and `damaged` for a key range that can't be read"""
+
+
+class BucketRestore(BucketJobStatus):
+    """Garage Lite: a restore or a preview, and its progress"""
+
     prefix: str
     """The prefix of the keys"""
     to: DateTime
     """The time to restore to"""
     preview: bool
     """Whether the job only counts what a restore would change"""
-    startedAt: DateTime
-    """When the job started"""
-    state: Literal["running", "finished", "canceled", "failed"]
-    """`finished` means that every key was examined; see also `failed`"""
-    error: str | None
-    """Why the job failed"""
-    warnings: list[BucketRestoreWarning]
-    """Reasons why versions may be gone"""
-    examined: Count
-    """Keys examined so far"""
     unchanged: Count
     """Objects that need no change"""
     restored: BucketRestoreTally
     """Objects that get a copy of their earlier version"""
     deleted: BucketRestoreTally
     """Objects that get a delete marker"""
-    failed: Count
-    """Keys that could not be restored"""
-    failures: list[BucketRestoreFailure]
-    """Up to 100 of the failed keys"""
 
 
 class ListBucketRestoresParameters(TypedDict):
@@ -127,13 +134,9 @@ class BucketPurgeWriter(TypedDict):
     """Their total size"""
 
 
-class BucketPurge(TypedDict):
+class BucketPurge(BucketJobStatus):
     """Garage Lite: a purge or its preview, and its progress"""
 
-    id: str
-    """Job ID"""
-    bucketId: str
-    """Bucket ID"""
     after: DateTime
     """Writes after this time are removed"""
     before: DateTime | None
@@ -142,26 +145,12 @@ class BucketPurge(TypedDict):
     """The key whose writes are removed, or null for all writes"""
     preview: bool
     """Whether the job only counts what a purge would remove"""
-    startedAt: DateTime
-    """When the job started"""
-    state: Literal["running", "finished", "canceled", "failed"]
-    """`finished` means that every key was examined; see also `failed`"""
-    error: str | None
-    """Why the job failed"""
-    warnings: list[BucketRestoreWarning]
-    """Reasons why versions may be gone"""
-    examined: Count
-    """Versions and delete markers examined so far"""
     versions: BucketRestoreTally
     """Versions that are removed"""
     deleteMarkers: BucketRestoreTally
     """Delete markers that are removed"""
     uploads: BucketRestoreTally
     """Unfinished uploads that are aborted"""
-    failed: Count
-    """Versions that stay because they are locked or dated in the future"""
-    failures: list[BucketRestoreFailure]
-    """Up to 100 of those versions"""
     writers: list[BucketPurgeWriter]
     """Up to 50 keys that wrote in the period, whether or not their writes are removed"""
 

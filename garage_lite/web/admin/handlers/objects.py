@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
@@ -13,11 +13,20 @@ from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_i
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.table.version_history import decode_versions
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.objects import (
+        InspectObjectBlock,
+        InspectObjectParameters,
+        InspectObjectResponse,
+        InspectObjectVersion,
+    )
 
 BLOCKS_MAX: Final = 10_000
 """Maximum number of blocks in one response, summed over all versions."""
@@ -27,11 +36,12 @@ VERSIONS_MAX: Final = 1000
 """Maximum number of versions shown (the newest ones), and of uploads."""
 
 
-@untyped_reads("InspectObject", "bucketId", "key")
-async def inspect_object(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    key = fields.text("key")
-    fields.end()
+@reads(ops.InspectObject)
+async def inspect_object(
+    context: AdminContext, request: InspectObjectParameters
+) -> InspectObjectResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    key = request["key"]
     name = key.encode()
     if not 0 < len(name) <= KEY_BYTES_MAX:
         raise bad_request("A key must be 1 to 1024 bytes long.")
@@ -64,9 +74,10 @@ async def _first_rows(context: AdminContext, prefix: bytes) -> list[tuple[bytes,
     return found[:VERSIONS_MAX]
 
 
-def _version_json(version: ObjectVersion, blocks: list[dict[str, Any]]) -> dict[str, Any]:
+def _version_json(version: ObjectVersion, blocks: list[InspectObjectBlock]) -> InspectObjectVersion:
     marker = not version.has_data
-    shown = _state_json(version.id, version.mtime_ms, version.meta.encryption) | {
+    shown: InspectObjectVersion = {
+        **_state_json(version.id, version.mtime_ms, version.meta.encryption),
         "deleteMarker": marker,
         "inline": version.kind is VersionKind.INLINE,
         "size": None if marker else version.size,
@@ -75,14 +86,14 @@ def _version_json(version: ObjectVersion, blocks: list[dict[str, Any]]) -> dict[
     return _with_lists(shown, version.meta.headers, blocks)
 
 
-def _upload_json(upload_id: VersionId, upload: Upload) -> dict[str, Any]:
+def _upload_json(upload_id: VersionId, upload: Upload) -> InspectObjectVersion:
     shown = _state_json(upload_id, upload.started_ms, upload.meta.encryption)
     shown["uploading"] = upload.state is UploadState.OPEN
     shown["aborted"] = upload.state is not UploadState.OPEN
     return _with_lists(shown, upload.meta.headers, [])
 
 
-def _state_json(version: VersionId, ms: int, encryption: Encryption | None) -> dict[str, Any]:
+def _state_json(version: VersionId, ms: int, encryption: Encryption | None) -> InspectObjectVersion:
     return {
         "uuid": version.hex(),
         "timestamp": format_date(ms),
@@ -97,8 +108,10 @@ def _state_json(version: VersionId, ms: int, encryption: Encryption | None) -> d
 
 
 def _with_lists(
-    shown: dict[str, Any], headers: tuple[tuple[str, str], ...], blocks: list[dict[str, Any]]
-) -> dict[str, Any]:
+    shown: InspectObjectVersion,
+    headers: tuple[tuple[str, str], ...],
+    blocks: list[InspectObjectBlock],
+) -> InspectObjectVersion:
     """Add the headers and blocks. Empty lists are omitted, as in Garage."""
     if headers:
         shown["headers"] = [list(pair) for pair in headers]
@@ -109,9 +122,9 @@ def _with_lists(
 
 async def _blocks_json(
     context: AdminContext, bucket: BucketId, version: ObjectVersion, limit: int
-) -> list[dict[str, Any]]:
+) -> list[InspectObjectBlock]:
     overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
-    found: list[dict[str, Any]] = []
+    found: list[InspectObjectBlock] = []
 
     async def add_blocks(data: DataId, part: int) -> None:
         async for start, blocks in pages_of(context.storage, bucket, data, overhead):
