@@ -15,7 +15,7 @@ from garage_lite.web.admin.protocol.validation import members, without_extra_fie
 
 log = logging.getLogger(__name__)
 
-GARAGE_OPERATIONS: Final = frozenset(
+OPERATIONS_OF_GARAGE: Final = frozenset(
     """
     AddBucketAlias AllowBucketKey ApplyClusterLayout CleanupIncompleteUploads
     ClusterLayoutSkipDeadNodes CreateAdminToken CreateBucket CreateKey DenyBucketKey GetBlockInfo
@@ -29,7 +29,7 @@ LOGGED_FIELDS_MAX: Final = 10
 
 def known_body(wanted: AdminOperation, body: Any) -> Any:
     """Return the body of an HTTP request without its extra fields, and log their names."""
-    if wanted.name not in GARAGE_OPERATIONS:
+    if wanted.name not in OPERATIONS_OF_GARAGE:
         return body
     kind = wanted.signature.request_type()
     if wanted.body is Body.MEMBER and not wanted.per_node:
