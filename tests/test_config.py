@@ -12,6 +12,7 @@ import pytest
 
 from garage_lite import config as subject
 from garage_lite.config import (
+    AdminConfig,
     Config,
     ConsoleConfig,
     embedded,
@@ -204,6 +205,33 @@ def test_keys_that_nobody_knows_are_ignored_aloud(tmp_path: Path) -> None:
     )
 
 
+def test_what_a_template_left_blank_counts_as_not_set(tmp_path: Path) -> None:
+    more = (
+        f"bootstrap_peers = ['', 'garage:3901', '<id>@<host>:3901', '{NODE}@h:1']\n"
+        "[s3_web]\nbind_addr = '[::]:3902'\nroot_domain = ''\n"
+        "[admin]\nadmin_token = ''\nmetrics_token = ''\ntrace_sink = ''"
+    )
+    text = MINIMAL.replace(SECRET, "") + "root_domain = ''"
+    for address in ("", ":3901", "${HOST}:3901", "<public IP>:3901"):
+        line = f"rpc_public_addr = '{address}'\n"
+        config = read(tmp_path, line + more, environ={"GARAGE_RPC_SECRET": SECRET}, text=text)
+        assert config.rpc_public_addr is None and config.rpc_secret == bytes.fromhex(SECRET)
+    assert config.s3_web is not None
+    assert config.s3_api.root_domain is config.s3_web.root_domain is None
+    assert config.admin == AdminConfig(metrics_require_token=True)
+    assert [str(peer) for peer in config.bootstrap_peers] == [f"{NODE}@h:1"]
+    (ignored,) = config.warnings
+    assert "admin.admin_token" in ignored and "'garage:3901' in bootstrap_peers" in ignored
+
+
+def test_a_stray_copy_of_a_key_that_is_set_is_ignored(tmp_path: Path) -> None:
+    more = "s3_region = 'x'\n[s3_web]\nbind_addr = '[::]:1'\napi_bind_addr = '[::]:2'\n"
+    text = MINIMAL + "api_bind_addr = '[::]:3'\nreplication_factor = 3"
+    config = read(tmp_path, more, text=text)
+    assert (config.replication_factor, config.s3_api.s3_region) == (1, "garage")
+    assert config.warnings[0].endswith("s3_region, s3_api.replication_factor, s3_web.api_bind_addr")
+
+
 def test_copies_may_follow_the_nodes(tmp_path: Path) -> None:
     text = MINIMAL.replace("replication_factor = 1", 'replication_factor = "auto"')
     assert read(tmp_path, text=text).replication_factor is None
@@ -255,7 +283,7 @@ def test_secrets_never_show(tmp_path: Path) -> None:
         ("[s3_web]\n", "the key s3_web.bind_addr is missing"),
         ("[admin]\ntls_key = 'k'", "admin.tls_certificate and admin.tls_key must be set together"),
         ("[k2v_api]\npublic_endpoint = 'h:1'", "expected a URL such as https://s3.example.org"),
-        ("[admin]\nadmin_token = ''", "admin.admin_token: expected a string in quotes"),
+        ("[admin]\nadmin_token = 1", "admin.admin_token: expected a string in quotes"),
         ("[consul_discovery]\napi = 'x'", "consul_discovery.api: expected catalog or agent"),
         ("[consul_discovery]\nmeta = 1", "consul_discovery.meta: expected a section of strings"),
         ("= 3", "is not valid TOML"),

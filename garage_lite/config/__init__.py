@@ -10,6 +10,7 @@ Command-line flags override the environment, which overrides the file. Errors na
 key, the problem and the allowed values. This package never opens a data directory.
 
     schema          the keys of each section and their parsers
+    blanks          values that a template left empty or unexpanded
     joined          joined.toml, the cluster settings saved by `node join`
     key_path        where the cluster key file is
     kubernetes      location and credentials of the Kubernetes API inside a pod
@@ -286,6 +287,8 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     admin, own = _parse(table, "admin", where), values["metadata_dir"]
     for name in ("admin_token", "metrics_token"):
         admin[name] = choose_secret(admin, name, f"admin.{name}", flags, allow, where, own)
+    if _section(table, "admin", where).get("metrics_token") == "":
+        admin["metrics_require_token"] = True  # Garage keeps /metrics closed too.
     values["admin"] = AdminConfig(**{k: v for k, v in admin.items() if not k.endswith("_file")})
     secret = choose_secret(values, "rpc_secret", "rpc_secret", flags, allow, where, own)
     if secret is None:
@@ -372,7 +375,7 @@ def _section(table: Mapping[str, Any], name: str, where: str) -> Mapping[str, An
 
 
 def _parse(table: Mapping[str, Any], name: str, where: str) -> dict[str, Any]:
-    return parse_section(_section(table, name, where), name, SECTIONS[name], where)
+    return parse_section(_section(table, name, where), name, SECTIONS[name], where, table)
 
 
 def _s3_api(table: Mapping[str, Any], where: str) -> S3ApiConfig:

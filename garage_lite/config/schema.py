@@ -14,6 +14,7 @@ from ipaddress import ip_network
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from garage_lite.config.blanks import is_left_blank, names_no_peer
 from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import KIB, MIB
@@ -75,10 +76,15 @@ def _fold_names(table: Mapping[str, Any], known: Container[str]) -> dict[str, An
 
 
 def parse_section(
-    table: Mapping[str, Any], section: str, keys: Mapping[str, Key], where: str
+    table: Mapping[str, Any],
+    section: str,
+    keys: Mapping[str, Key],
+    where: str,
+    whole: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
     """Parse the keys present in a section and return their values by field name.
 
+    `whole` is the file's table, unless `table` is that.
     Raises a ConfigError that names the file, the key and the remedy.
     """
     values: dict[str, Any] = {}
@@ -89,11 +95,11 @@ def parse_section(
                 f"{where}: replication_mode is no longer supported; use replication_factor"
                 " (and consistency_mode) instead"
             )
-        if not section and name in SECTIONS:
+        if (not section and name in SECTIONS) or is_left_blank(name, raw):
             continue
         key = keys.get(name)
         if key is None:
-            hint = _hint(name, section, keys)
+            hint = _hint(name, section, keys, table, whole or table)
             if hint:
                 raise SettingError(f"{where}: unknown key {shown} ({hint})", section, name)
             continue  # reported by `ignored_keys`
@@ -109,26 +115,34 @@ def parse_section(
 
 
 def ignored_keys(table: Mapping[str, Any]) -> list[str]:
-    """Return the unknown keys that `parse_section` skips, and Garage's database engine keys."""
+    """Return the keys and peers that `parse_section` skips, and Garage's database engine keys."""
     found = [name for name in DB_ENGINE_KEYS if name in table]
-    found += [name for name in table if name not in ROOT_KEYS and name not in SECTIONS]
-    for section, keys in SECTIONS.items():
-        found += [f"{section}.{name}" for name in table.get(section, ()) if name not in keys]
-    return found
+    for section, keys in {"": {**ROOT_KEYS, **SECTIONS}, **SECTIONS}.items():
+        for name, raw in (table.get(section, {}) if section else table).items():
+            if name not in keys or is_left_blank(name, raw):
+                found.append(f"{section}.{name}" if section else name)
+    peers = table.get("bootstrap_peers", ())
+    return found + [f"{text!r} in bootstrap_peers" for text in peers if names_no_peer(text)]
 
 
-def _hint(name: str, section: str, keys: Mapping[str, Key]) -> str:
-    """Return a suggestion for an unknown key, or "" if it resembles no known key."""
+def _hint(
+    name: str,
+    section: str,
+    keys: Mapping[str, Key],
+    table: Mapping[str, Any],
+    whole: Mapping[str, Any],
+) -> str:
+    """Return a suggestion for an unknown key, or "" if it resembles no key that is missing."""
     known = [*keys, *(() if section else SECTIONS)]
     import difflib  # imported late: only a mistyped key needs it
 
     close = difflib.get_close_matches(name, known, n=1, cutoff=TYPO_SIMILARITY)
     homes = [home for home, others in SECTIONS.items() if name in others]
-    if section and name in ROOT_KEYS:
+    if section and name in ROOT_KEYS and name not in whole:
         return f"{name} belongs at the top of the file, before the first section"
-    if homes:
+    if homes and not any(name in whole.get(home, ()) for home in homes):
         return f"{name} belongs in [{homes[0]}]"
-    if close:
+    if close and (close[0] not in table or close[0] in SECTIONS):
         return f"did you mean {section + '.' if section else ''}{close[0]}?"
     return ""
 
@@ -259,6 +273,8 @@ def _subnet(raw: Any) -> str:
 
 
 def _peers(raw: Any) -> tuple[Peer, ...]:
+    if isinstance(raw, list):
+        raw = [text for text in raw if not names_no_peer(text)]
     return tuple(parse_peer(text) for text in _strings(raw))
 
 
