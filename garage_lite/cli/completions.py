@@ -21,6 +21,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.run import with_node
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.web.admin.api import ops
 
 NODE_SECONDS: Final = 3.0
 """Maximum time to wait for candidates from a node."""
@@ -177,31 +178,32 @@ def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
 async def _buckets(api: Api) -> list[str]:
     return [
         name
-        for bucket in await api.untyped_list_all("ListBuckets")
+        for bucket in await api.list_all(ops.ListBuckets)
         for name in bucket["globalAliases"] or [bucket["id"][:16]]
     ]
 
 
 async def _keys(api: Api) -> list[str]:
-    keys = await api.untyped_list_all("ListKeys")
+    keys = await api.list_all(ops.ListKeys)
     return [word for key in keys for word in (key["id"], key["name"]) if " " not in word]
 
 
 async def _nodes(api: Api) -> list[str]:
-    return [node["id"][:16] for node in (await api.call_by_name("GetClusterStatus"))["nodes"]]
+    return [node["id"][:16] for node in (await api.call(ops.GetClusterStatus({})))["nodes"]]
 
 
 async def _tokens(api: Api) -> list[str]:
-    tokens = await api.call_by_name("ListAdminTokens")
+    tokens = await api.call(ops.ListAdminTokens())
     return [token["name"] for token in tokens if " " not in token["name"]]
 
 
 async def _variables(api: Api) -> list[str]:
-    return sorted(await api.untyped_on_node("GetWorkerVariable", {"variable": None}))
+    variables = await api.on_node(ops.GetWorkerVariable({"variable": None}))
+    return sorted(variables)
 
 
 async def _workers(api: Api) -> list[str]:
-    return [str(worker["id"]) for worker in await api.untyped_on_node("ListWorkers")]
+    return [str(worker["id"]) for worker in await api.on_node(ops.ListWorkers({}))]
 
 
 _SOURCES: Final[dict[str, Callable[[Api], Awaitable[Sequence[str]]]]] = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 import threading
 from pathlib import Path
 from typing import Any
@@ -137,6 +138,8 @@ def test_node_id(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = config_file(tmp_path, more='rpc_public_addr = "node.example:3901"')
     assert main(["-c", file, "node", "id", "-q"]) == 0
     assert capsys.readouterr() == (f"{out.strip()}@node.example:3901\n", "")
+    assert main(["-c", file, "node", "id", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"id": out.strip(), "addr": "node.example:3901"}
 
 
 @pytest.fixture

@@ -10,12 +10,15 @@ COMMANDS: Final = (
         "block list-errors",
         "List blocks that failed to resync",
         ON_NODE,
+        shows=True,
         run="remote.blocks:block_errors",
     ),
     command(
         "block info",
         "Show a block's references",
         Positional("HASH", "Block hash, or a unique prefix"),
+        shows=True,
+        examples=("9c4d07e1",),
         run="remote.blocks:block_info",
     ),
     command(
@@ -24,6 +27,8 @@ COMMANDS: Final = (
         flag("--all", "Retry all blocks with errors"),
         ON_NODE,
         Positional("HASH", "Block hashes", required=False, many=True),
+        shows=True,
+        examples=("--all",),
         run="remote.blocks:block_retry",
     ),
     command(
@@ -31,6 +36,7 @@ COMMANDS: Final = (
         "Permanently delete all objects that use these blocks",
         YES,
         Positional("HASH", "Block hashes", many=True),
+        shows=True,
         run="remote.blocks:block_purge",
     ),
 )

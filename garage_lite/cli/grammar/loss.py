@@ -11,6 +11,7 @@ COMMANDS: Final = (
         "loss list",
         "List unaccepted losses and the affected objects",
         _NODE,
+        shows=True,
         run="remote.losses:list_losses",
     ),
     command(
@@ -21,6 +22,8 @@ COMMANDS: Final = (
             ("--kind",), "Only this kind, as `loss list` names it; may be repeated", "KIND", True
         ),
         flag("--yes", "Accept; without this, only show a preview"),
+        shows=True,
+        examples=("--kind repaired --yes",),
         run="remote.losses:accept",
     ),
 )

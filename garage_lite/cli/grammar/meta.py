@@ -13,6 +13,8 @@ COMMANDS: Final = (
         "Take a snapshot of the metadata",
         _ALL,
         ON_NODE,
+        shows=True,
+        examples=("--all",),
         run="remote.maintenance:snapshot",
     ),
     command(
@@ -20,6 +22,7 @@ COMMANDS: Final = (
         "Free the space of deleted metadata",
         _ALL,
         ON_NODE,
+        shows=True,
         run="remote.maintenance:compact",
     ),
 )

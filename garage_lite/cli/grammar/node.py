@@ -5,24 +5,34 @@ from typing import Final
 from garage_lite.cli.grammar.arguments import ALL_NODES, ON_NODE, YES
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
+_ID: Final = "563e1ac825ee3323aa441e72c26d1030d6d4414aeb3dd25287c531e7fc2bc95d"
+
 COMMANDS: Final = (
-    command("status", "List the cluster's nodes and their status", run="remote.status:status"),
+    command(
+        "status",
+        "List the cluster's nodes and their status",
+        shows=True,
+        run="remote.status:status",
+    ),
     command(
         "health",
         "Show the cluster's health; exit code 1 if it is unavailable",
         flag("--quiet", "Print nothing", "-q"),
+        shows=True,
         run="remote.status:health",
     ),
     command(
         "node id",
         "Print this node's id and address",
         flag("--quiet", "Print only the id and address, without instructions", "-q"),
+        shows=True,
         run="local.server:node_id",
     ),
     command(
         "node connect",
         "Connect to a node",
         Positional("PEER", "<64 hex digits>@<host>:<port>"),
+        examples=(f"{_ID}@192.168.1.20:3901",),
         run="remote.nodes:connect",
     ),
     command(
@@ -30,15 +40,21 @@ COMMANDS: Final = (
         "Create a join string that lets one new node join the cluster",
         value_option("--expires-in", "DURATION", "Valid for this long [24h]"),
         flag("--quiet", "Print only the join string", "-q"),
+        shows=True,
+        examples=("--expires-in 2h",),
         run="remote.nodes:invite",
     ),
     command(
-        "node invitations", "List this node's open invitations", run="remote.nodes:invitations"
+        "node invitations",
+        "List this node's open invitations",
+        shows=True,
+        run="remote.nodes:invitations",
     ),
     command(
         "node revoke",
         "Revoke an invitation",
         Positional("ID", "Invitation id, or a unique prefix"),
+        examples=("3f9a",),
         run="remote.nodes:revoke",
     ),
     command(
@@ -58,6 +74,7 @@ COMMANDS: Final = (
         "Remove a node from the cluster and refuse its connections",
         YES,
         Positional("ID", "Node id, or a unique prefix", kind="node"),
+        examples=("--yes 563e1ac8",),
         run="remote.nodes:remove",
     ),
     command(
@@ -66,26 +83,34 @@ COMMANDS: Final = (
         ALL_NODES,
         ON_NODE,
         Positional("SIZE", "New limit, for example 500G, or `none`", required=False),
+        shows=True,
+        examples=("500G", "--all-nodes"),
         run="remote.nodes:limit",
     ),
     command(
         "node reachable",
         "Check whether other nodes can connect to this one",
+        shows=True,
         run="remote.health:reachable",
     ),
     command(
         "node open-port",
         "Ask the router to let other nodes in, now and after restarts",
         fails_if="no public address is open",
+        shows=True,
         run="remote.nodes:open_port",
     ),
     command("node close-port", "Close the port on the router", run="remote.nodes:close_port"),
     command(
-        "events", "List past problems in the cluster, newest first", run="remote.health:events"
+        "events",
+        "List past problems in the cluster, newest first",
+        shows=True,
+        run="remote.health:events",
     ),
     command(
         "troubles",
         "List current problems and their fixes; exit code 1 if there are any",
+        shows=True,
         run="remote.health:troubles",
     ),
 )

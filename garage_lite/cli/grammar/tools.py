@@ -26,12 +26,15 @@ COMMANDS: Final = (
         "Call an endpoint of the Admin API and print its JSON",
         Positional("ENDPOINT", "Endpoint name, for example GetClusterStatus", kind="endpoint"),
         Positional("JSON", "Parameters; - reads them from standard input", required=False),
+        shows=True,
+        examples=("GetClusterHealth", 'GetBucketInfo \'{"globalAlias": "photos"}\''),
         run="remote.maintenance:json_api",
     ),
     command(
         "completions",
         "Print a completion script",
         Positional("SHELL", "Shell name", choices=_SHELLS),
+        examples=("bash",),
         run="completions:completions",
     ),
     command(
@@ -44,6 +47,7 @@ COMMANDS: Final = (
     command(
         "admin-api-schema",
         "Print the Admin API's schema",
+        shows=True,
         run="local.schema:print_schema",
         hidden=True,
     ),

@@ -11,6 +11,8 @@ COMMANDS: Final = (
         "Show statistics of the node and the cluster",
         ALL_NODES,
         ON_NODE,
+        shows=True,
+        examples=("--all-nodes",),
         run="remote.status:stats",
     ),
     command(
@@ -19,6 +21,8 @@ COMMANDS: Final = (
         flag("--busy", "Show only busy workers", "-b"),
         flag("--errors", "Show only workers with errors", "-e"),
         ON_NODE,
+        shows=True,
+        examples=("--busy",),
         run="remote.maintenance:worker_list",
     ),
     command(
@@ -26,6 +30,8 @@ COMMANDS: Final = (
         "Show a worker's details",
         Positional("TID", "Task id", kind="worker"),
         ON_NODE,
+        shows=True,
+        examples=("3",),
         run="remote.maintenance:worker_info",
     ),
     command(
@@ -36,6 +42,8 @@ COMMANDS: Final = (
         Positional(
             "VARIABLE", "Variable name; all variables if omitted", required=False, kind="variable"
         ),
+        shows=True,
+        examples=("--all-nodes resync-tranquility",),
         run="remote.maintenance:worker_get",
     ),
     command(
@@ -45,6 +53,8 @@ COMMANDS: Final = (
         ON_NODE,
         Positional("VARIABLE", "Variable name", kind="variable"),
         Positional("VALUE", "New value"),
+        shows=True,
+        examples=("resync-tranquility 0",),
         run="remote.maintenance:worker_set",
     ),
 )

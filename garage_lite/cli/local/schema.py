@@ -9,4 +9,6 @@ from garage_lite.web.admin.openapi import document
 
 
 def print_schema(context: Context) -> None:
-    print(json.dumps(document(), indent=2))
+    schema = document()
+    context.json.show(schema)
+    print(json.dumps(schema, indent=2))

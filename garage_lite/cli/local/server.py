@@ -122,8 +122,10 @@ def node_id(context: Context) -> None:
     files = LocalFiles()
     key = load_or_create_node_key(files, config.metadata_dir, SystemEntropy())
     name = key.node.hex()
-    if config.rpc_public_addr is not None:
-        name += f"@{config.rpc_public_addr}"
+    address = None if config.rpc_public_addr is None else str(config.rpc_public_addr)
+    context.json.show({"id": name, "addr": address})
+    if address is not None:
+        name += f"@{address}"
     print(name)
     if not context.values["quiet"]:
         sys.stdout.flush()

@@ -4,15 +4,21 @@ blocks.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, print_table, short_id
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.node import BlockVersion
 
 
 async def block_errors(context: Context, api: Api) -> None:
+    errors = await api.on_node(ops.ListBlockErrors(), node=context.values["node"])
+    context.json.show(errors)
     rows: list[Row] = [("Hash", "RC", "Errors", "Last error", "Next try")]
-    for error in await api.untyped_on_node("ListBlockErrors", node=context.values["node"]):
+    for error in errors:
         wait = error["nextTryInSecs"]
         rows.append(
             (
@@ -30,15 +36,15 @@ async def block_retry(context: Context, api: Api) -> None:
     hashes = context.values["hash"]
     if context.values["all"] == bool(hashes):
         raise CommandFailed("Please specify block hashes or --all (not both)")
-    body = {"blockHashes": hashes} if hashes else {"all": True}
-    count = (await api.untyped_on_node("RetryBlockResync", body, node=context.values["node"]))[
-        "count"
-    ]
-    print(f"{count} blocks returned in queue for a retry now (check logs to see results)")
+    call = ops.RetryBlockResync({"blockHashes": hashes} if hashes else {"all": True})
+    done = await api.on_node(call, node=context.values["node"])
+    context.json.show(done)
+    print(f"{done['count']} blocks returned in queue for a retry now (check logs to see results)")
 
 
 async def block_info(context: Context, api: Api) -> None:
-    info = await api.untyped_on_node("GetBlockInfo", {"blockHash": context.values["hash"]})
+    info = await api.on_node(ops.GetBlockInfo({"blockHash": context.values["hash"]}))
+    context.json.show(info)
     print("==== BLOCK INFORMATION ====")
     print_table([("Block hash:", info["blockHash"]), ("Refcount:", str(info["refcount"]))])
     print("\n==== REFERENCES TO THIS BLOCK ====")
@@ -55,7 +61,7 @@ async def block_info(context: Context, api: Api) -> None:
         )
 
 
-def _reference_row(version: dict[str, Any]) -> Row:
+def _reference_row(version: BlockVersion) -> Row:
     status = "deleted" if version["refDeleted"] else "active"
     shown = short_id(version["versionId"]) + _deleted(version["versionDeleted"])
     link = version["backlink"] or {}
@@ -63,13 +69,13 @@ def _reference_row(version: dict[str, Any]) -> Row:
         user = link["object"]
         return status, shown, short_id(user["bucketId"]), user["key"]
     if "upload" in link:
-        user = link["upload"]
-        upload = short_id(user["uploadId"]) + _deleted(user.get("uploadDeleted"))
-        return status, shown, short_id(user["bucketId"] or ""), user["key"] or "", upload
+        upload = link["upload"]
+        name = short_id(upload["uploadId"]) + _deleted(upload.get("uploadDeleted"))
+        return status, shown, short_id(upload["bucketId"] or ""), upload["key"] or "", name
     return status, shown
 
 
-def _deleted(deleted: Any) -> str:
+def _deleted(deleted: bool | None) -> str:
     return " (deleted)" if deleted else ""
 
 
@@ -79,7 +85,8 @@ async def block_purge(context: Context, api: Api) -> None:
         " offline still has them. First switch all nodes on and run `garage-lite block"
         " retry-now --all`. Pass the --yes flag to confirm block purge operation."
     )
-    done = await api.untyped_on_node("PurgeBlocks", context.values["hash"])
+    done = await api.on_node(ops.PurgeBlocks(context.values["hash"]))
+    context.json.show(done)
     print(
         f"Purged {done['blocksPurged']} blocks: deleted {done['blockRefsPurged']} block refs,"
         f" {done['versionsDeleted']} versions, {done['objectsDeleted']} objects,"

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Container
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
@@ -15,15 +15,26 @@ from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.text.normalize import printable
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import file_system_text, zone_warning_text
 from garage_lite.web.admin.handlers.event_messages import notice_text, objects_text, sentence_of
 from garage_lite.web.i18n import translate
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import (
+        ClusterEvent,
+        ClusterTrouble,
+        GetClusterHealthResponse,
+        ListClusterTroublesResponse,
+        TroubleAction,
+    )
 
 LANGUAGE = "en"
 
 
 async def events(context: Context, api: Api) -> None:
-    found = await api.call_by_name("ListClusterEvents")
+    found = await api.call(ops.ListClusterEvents())
+    context.json.show(found)
     if not found:
         print("No events have been recorded. For the current state, run `garage-lite troubles`.")
         return
@@ -36,9 +47,10 @@ async def troubles(context: Context, api: Api) -> int:
     """Print the current problems with their remedies, and the notices. The exit code is 1 if there
     are any."""
     found, health = (
-        await api.call_by_name("ListClusterTroubles"),
-        await api.call_by_name("GetClusterHealth"),
+        await api.call(ops.ListClusterTroubles()),
+        await api.call(ops.GetClusterHealth()),
     )
+    context.json.show({"troubles": found, "health": health})
     print_file_system_warnings(found)
     remarks = _remarks(found)
     if "notices" not in found:  # the node runs a release that reports none
@@ -62,7 +74,7 @@ async def troubles(context: Context, api: Api) -> int:
     return 1
 
 
-def print_file_system_warnings(found: dict[str, Any]) -> None:
+def print_file_system_warnings(found: ListClusterTroublesResponse) -> None:
     """Print them to stderr. They are no problems, and scripts read the output and the exit code."""
     sys.stdout.flush()
     for each in found.get("fileSystemWarnings", ()):
@@ -70,23 +82,23 @@ def print_file_system_warnings(found: dict[str, Any]) -> None:
             print(printable(f"Warning: {each['name']}: {file_system_text(each)}"), file=sys.stderr)
 
 
-async def _remarks_from_status(api: Api, health: dict[str, Any]) -> list[str]:
+async def _remarks_from_status(api: Api, health: GetClusterHealthResponse) -> list[str]:
     if not health["partitions"]:
         return [notice_text(NoticeKind.NO_LAYOUT.value, [])]
-    nodes = (await api.call_by_name("GetClusterStatus", {"details": True}))["nodes"]
+    nodes = (await api.call(ops.GetClusterStatus({"details": True})))["nodes"]
     if health["status"] == "healthy" and not any(node.get("catchingUp") for node in nodes):
         return []
     return ["A node is offline or is still receiving its data. See `garage-lite status`."]
 
 
-def summary_lines(found: dict[str, Any], without: Container[str]) -> list[str]:
+def summary_lines(found: ListClusterTroublesResponse, without: Container[str]) -> list[str]:
     """Return one line for each problem, notice and warning in a ListClusterTroubles response,
     except for the kinds in `without`."""
     troubles = [each for each in found["troubles"] if each["kind"] not in without]
-    return [*(_sentence({**each, "turn": "begun"}) for each in troubles), *_remarks(found, without)]
+    return [*(_sentence(each) for each in troubles), *_remarks(found, without)]
 
 
-def _remarks(found: dict[str, Any], without: Container[str] = ()) -> list[str]:
+def _remarks(found: ListClusterTroublesResponse, without: Container[str] = ()) -> list[str]:
     notices = [each for each in found.get("notices", ()) if each["kind"] not in without]
     lines = [
         notice_text(each["kind"], each["names"], megabytes=each.get("megabytes", 0))
@@ -96,26 +108,26 @@ def _remarks(found: dict[str, Any], without: Container[str] = ()) -> list[str]:
     return [printable(line) for line in lines]
 
 
-def _sentence(event: dict[str, Any]) -> str:
-    about = HealthCondition(ConditionKind(event["kind"]), event["node"], event["detail"])
-    return printable(sentence_of(HealthEvent(0, Transition(event["turn"]), about), LANGUAGE))
+def _sentence(found: ClusterEvent | ClusterTrouble, turn: Transition = Transition.BEGUN) -> str:
+    about = HealthCondition(ConditionKind(found["kind"]), found["node"], dict(found["detail"]))
+    return printable(sentence_of(HealthEvent(0, turn, about), LANGUAGE))
 
 
-def _with_objects(event: dict[str, Any]) -> str:
+def _with_objects(event: ClusterEvent) -> str:
     named = "" if event["turn"] == "ended" else objects_text(event["detail"], LANGUAGE)
-    return f"{_sentence(event)} {named}".rstrip()
+    return f"{_sentence(event, Transition(event['turn']))} {named}".rstrip()
 
 
-def _description(problem: dict[str, Any]) -> list[str]:
+def _description(problem: ClusterTrouble) -> list[str]:
     """Return the problem's sentence and, for a loss, what it means for which objects."""
-    lines = [_sentence({**problem, "turn": "begun"})]
+    lines = [_sentence(problem)]
     if "objects" in problem["detail"]:
         lines.append(translate(LANGUAGE, f"alert.{problem['kind']}.safe"))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
     return lines
 
 
-def _advice(action: dict[str, Any]) -> str:
+def _advice(action: TroubleAction) -> str:
     text = translate(LANGUAGE, f"action.{action['name']}", by=action["by"] or "")
     if action["refusal"] is not None:
         text += f" Not now: {translate(LANGUAGE, 'refusal.' + action['refusal'])}"
@@ -125,7 +137,8 @@ def _advice(action: dict[str, Any]) -> str:
 async def reachable(context: Context, api: Api) -> int:
     """Print the result of a reachability check. The exit code is 1 unless other nodes can reach
     this one."""
-    found = await api.call_by_name("CheckReachability")
+    found = await api.call(ops.CheckReachability())
+    context.json.show(found)
     print(translate(LANGUAGE, f"reach.{found['verdict']}", port=found["port"] or "?"))
     for each in found["tried"]:
         result = "reached" if each["reached"] else each["error"]

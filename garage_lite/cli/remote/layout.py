@@ -4,27 +4,51 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Final, Literal
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import Row, capacity, print_table, short_id
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import (
+        GetClusterStatusResponse,
+        NodeAssignedRole,
+        NodeResp,
+    )
+    from garage_lite.web.admin.api.layout import (
+        ClusterLayoutSkipDeadNodesRequest,
+        GetClusterLayoutResponse,
+        LayoutNodeRole,
+        LayoutParameters,
+        NodeRoleChangeRequest,
+        NodeRoleChangeResponse,
+        NodeUpdateTrackers,
+        UpdateLayoutParameters,
+        ZoneRedundancy,
+    )
 
 _HINT = (
     "Use `garage-lite layout show` to view staged role changes,\n"
     "and `garage-lite layout apply` to enact staged changes."
 )
+_TRANSITION_STEPS: Final[tuple[tuple[Literal["ack", "sync", "syncAck"], str], ...]] = (
+    ("ack", "to acknowledge"),
+    ("sync", "to sync their data to"),
+    ("syncAck", "to read from"),
+)
 
 
-def tags(role: dict[str, Any]) -> str:
+def tags(role: NodeAssignedRole | NodeRoleChangeResponse) -> str:
     return f"[{','.join(role.get('tags') or [])}]"
 
 
 async def show(context: Context, api: Api) -> None:
-    layout = await api.call_by_name("GetClusterLayout")
+    layout = await api.call(ops.GetClusterLayout({}))
     print("==== CURRENT CLUSTER LAYOUT ====")
     _print_roles(
         layout,
@@ -34,8 +58,10 @@ async def show(context: Context, api: Api) -> None:
     print(f"\nCurrent cluster layout version: {layout['version']}")
     if not print_staged_changes(layout):
         _warn_about_zones({role["id"]: role["zone"] for role in layout["roles"]})
+        context.json.show({"layout": layout, "preview": None})
         return
-    preview = await api.call_by_name("PreviewClusterLayoutChanges")
+    preview = await api.call(ops.PreviewClusterLayoutChanges({}))
+    context.json.show({"layout": layout, "preview": preview})
     if "error" in preview:
         print(
             f"Error while trying to compute the assignment: {preview['error']}\n"
@@ -67,15 +93,15 @@ async def assign(context: Context, api: Api) -> None:
     if values["gateway"] and values["capacity"] is not None:
         raise CommandFailed("Please specify only -c or -g")
     size = _size(values["capacity"])
-    layout = await api.call_by_name("GetClusterLayout")
+    layout = await api.call(ops.GetClusterLayout({}))
     nodes = await _known_nodes(api, layout)
-    roles: list[dict[str, Any]] = [
+    roles: list[NodeRoleChangeRequest] = [
         {"id": match_node(nodes, pattern), "remove": True} for pattern in values["replace"]
     ]
     for pattern in values["node"]:
         node = match_node(nodes, pattern)
         current = _effective_role(layout, node)
-        zone = values["zone"] or (current or {}).get("zone")
+        zone = values["zone"] or (current.get("zone") if current else None)
         if zone is None:
             raise CommandFailed("Please specify a zone with the -z flag")
         if size is None and not values["gateway"] and current is None:
@@ -89,13 +115,14 @@ async def assign(context: Context, api: Api) -> None:
                 "id": node,
                 "zone": zone,
                 "capacity": kept if size is None else size,
-                "tags": values["tag"] or (current or {}).get("tags") or [],
+                "tags": values["tag"] or (current and current.get("tags")) or [],
             }
         )
-    await api.call_by_name("UpdateClusterLayout", {"roles": roles})
+    await api.call(ops.UpdateClusterLayout({"roles": roles}))
     print(f"Role changes are staged but not yet committed.\n{_HINT}")
-    in_order = (*layout["roles"], *layout["stagedRoleChanges"], *roles)
-    zones = {role["id"]: role.get("zone") for role in in_order}
+    zones: dict[str, str | None] = {role["id"]: role["zone"] for role in layout["roles"]}
+    zones |= {change["id"]: change.get("zone") for change in layout["stagedRoleChanges"]}
+    zones |= {change["id"]: change.get("zone") for change in roles}
     _warn_about_zones({node: zone for node, zone in zones.items() if zone is not None})
 
 
@@ -118,9 +145,9 @@ def _size(text: str | None) -> int | None:
 
 
 async def remove(context: Context, api: Api) -> None:
-    layout = await api.call_by_name("GetClusterLayout")
+    layout = await api.call(ops.GetClusterLayout({}))
     node = match_node(await _known_nodes(api, layout), context.values["node"])
-    await api.call_by_name("UpdateClusterLayout", {"roles": [{"id": node, "remove": True}]})
+    await api.call(ops.UpdateClusterLayout({"roles": [{"id": node, "remove": True}]}))
     print(f"Role removal is staged but not yet committed.\n{_HINT}")
 
 
@@ -129,13 +156,13 @@ async def configure(context: Context, api: Api) -> None:
     if text is None:
         raise CommandFailed("Please specify an action for `garage-lite layout config`")
     if text in ("none", "max", "maximum"):
-        redundancy: Any = "maximum"
+        redundancy: ZoneRedundancy = "maximum"
     elif text.isascii() and text.isdigit():
         redundancy = {"atLeast": int(text)}
     else:
         raise CommandFailed("zone redundancy must be 'none'/'max' or an integer")
-    parameters = {"zoneRedundancy": redundancy}
-    await api.call_by_name("UpdateClusterLayout", {"roles": [], "parameters": parameters})
+    parameters: UpdateLayoutParameters = {"zoneRedundancy": redundancy}
+    await api.call(ops.UpdateClusterLayout({"roles": [], "parameters": parameters}))
     print(f"The zone redundancy parameter has been set to '{_redundancy(parameters)}'.")
 
 
@@ -149,7 +176,8 @@ async def apply(context: Context, api: Api) -> None:
         )
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"--version: expected a number, got {text!r}")
-    result = await api.call_by_name("ApplyClusterLayout", {"version": int(text)})
+    result = await api.call(ops.ApplyClusterLayout({"version": int(text)}))
+    context.json.show(result)
     for line in result["message"]:
         print(printable(line))
     print("New cluster layout with updated role assignment has been applied in cluster.")
@@ -158,12 +186,12 @@ async def apply(context: Context, api: Api) -> None:
 
 async def revert(context: Context, api: Api) -> None:
     context.require_yes("Please add the --yes flag to run the layout revert operation")
-    await api.call_by_name("RevertClusterLayout")
+    await api.call(ops.RevertClusterLayout())
     print("All proposed role changes in cluster layout have been canceled.")
 
 
 async def history(context: Context, api: Api) -> None:
-    found = await api.call_by_name("GetClusterLayoutHistory")
+    found = await api.call(ops.GetClusterLayoutHistory())
     print("==== LAYOUT HISTORY ====")
     rows: list[Row] = [("Version", "Status", "Storage nodes", "Gateway nodes")]
     for version in found["versions"]:
@@ -171,8 +199,9 @@ async def history(context: Context, api: Api) -> None:
         rows.append((f"#{version['version']}", version["status"].capitalize(), *counts))
     print_table(rows)
     print()
-    status = await api.call_by_name("GetClusterStatus", {"details": True})
-    if not found.get("updateTrackers"):
+    status = await api.call(ops.GetClusterStatus({"details": True}))
+    context.json.show({"history": found, "status": status})
+    if not (trackers := found.get("updateTrackers")):
         print(
             "Your cluster is currently in a stable state with a single live layout version.\n"
             "No metadata migration is in progress. Note that the migration of data blocks is not"
@@ -183,24 +212,25 @@ async def history(context: Context, api: Api) -> None:
             print(f"\nThese nodes are still receiving their copies: {_ids(behind)}")
         print_drained(status)
         return
-    _print_trackers(found, {node["id"] for node in status["nodes"] if node["isUp"]})
+    _print_trackers(trackers)
+    up = {node["id"] for node in status["nodes"] if node["isUp"]}
+    print(f"\n{_describe_transition(trackers, found['currentVersion'], up)}")
     print(f"\n{_advice(status, found['currentVersion'])}")
 
 
-def _print_trackers(found: dict[str, Any], up: set[str]) -> None:
+def _print_trackers(trackers: dict[str, NodeUpdateTrackers]) -> None:
     print("==== UPDATE TRACKERS ====")
     print(
         "Several layout versions are currently live in the cluster, and data is being migrated.\n"
         "This is the internal data that Garage stores to know which nodes have what data.\n"
     )
     rows: list[Row] = [("Node", "Ack", "Sync", "Sync_ack")]
-    for node, t in sorted(found["updateTrackers"].items()):
+    for node, t in sorted(trackers.items()):
         rows.append((short_id(node), f"#{t['ack']}", f"#{t['sync']}", f"#{t['syncAck']}"))
     print_table(rows)
-    print(f"\n{_describe_transition(found, up)}")
 
 
-def _advice(status: dict[str, Any], version: int) -> str:
+def _advice(status: GetClusterStatusResponse, version: int) -> str:
     """Return what the operator can do about the nodes that are down and block the layout change."""
     blocking = [node for node in status["nodes"] if node.get("layoutWaitsFor")]
     if not blocking:
@@ -235,33 +265,28 @@ def _advice(status: dict[str, Any], version: int) -> str:
     return "\n".join(lines)
 
 
-def _giving_up(nodes: list[dict[str, Any]]) -> str:
+def _giving_up(nodes: list[NodeResp]) -> str:
     return (
         "The data that only these nodes have is given up as soon as the running nodes have synced"
         f" theirs: {_ids(nodes)}\nKeep this node running. The change finishes by itself."
     )
 
 
-def _ids(nodes: list[dict[str, Any]]) -> str:
+def _ids(nodes: list[NodeResp]) -> str:
     return ", ".join(short_id(node["id"]) for node in nodes)
 
 
-def _describe_transition(found: dict[str, Any], up: set[str]) -> str:
+def _describe_transition(trackers: dict[str, NodeUpdateTrackers], newest: int, up: set[str]) -> str:
     """Describe the current step of the layout transition and the nodes that it is waiting for."""
-    newest = found["currentVersion"]
-    for name, step in (
-        ("ack", "to acknowledge"),
-        ("sync", "to sync their data to"),
-        ("syncAck", "to read from"),
-    ):
-        behind = sorted(n for n, t in found["updateTrackers"].items() if t[name] < newest)
+    for name, step in _TRANSITION_STEPS:
+        behind = sorted(node for node, reached in trackers.items() if reached[name] < newest)
         if behind:
             named = (short_id(node) + ("" if node in up else " (not connected)") for node in behind)
             return f"Waiting for these nodes {step} version #{newest}: {', '.join(named)}"
     return f"All nodes are done with version #{newest}."
 
 
-def print_drained(status: dict[str, Any]) -> None:
+def print_drained(status: GetClusterStatusResponse) -> None:
     """Print which of the nodes removed from the layout can be turned off and which still hold
     blocks."""
     for drained, heading in (
@@ -277,13 +302,13 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
     text, allow = context.values["version"], context.values["allow_missing_data"]
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"--version: expected a number, got {text!r}")
-    body = {"version": int(text), "allowMissingData": allow}
-    updated = await api.call_by_name("ClusterLayoutSkipDeadNodes", body)
+    body: ClusterLayoutSkipDeadNodesRequest = {"version": int(text), "allowMissingData": allow}
+    updated = await api.call(ops.ClusterLayoutSkipDeadNodes(body))
     for node in updated["ackUpdated"]:
         print(f"Increased the ACK tracker for node {short_id(node)}")
     for node in updated["syncUpdated"]:
         print(f"Increased the SYNC tracker for node {short_id(node)}")
-    status = await api.call_by_name("GetClusterStatus", {"details": True})
+    status = await api.call(ops.GetClusterStatus({"details": True}))
     pending = [node for node in status["nodes"] if node.get("layoutWaitsFor") == "givingUp"]
     if allow and pending:
         print(_giving_up(pending))
@@ -292,9 +317,10 @@ async def skip_dead_nodes(context: Context, api: Api) -> None:
             "Nothing was done: this command affects only nodes that are down and were not skipped"
             f" before.\n{_advice(status, status['layoutVersion'])}"
         )
+    context.json.show({"skipped": updated, "status": status})
 
 
-def print_staged_changes(layout: dict[str, Any]) -> bool:
+def print_staged_changes(layout: GetClusterLayoutResponse) -> bool:
     """Print the staged changes and return whether there are any."""
     changes, parameters = layout["stagedRoleChanges"], layout.get("stagedParameters")
     if not changes and not parameters:
@@ -315,13 +341,13 @@ def print_staged_changes(layout: dict[str, Any]) -> bool:
     return True
 
 
-def _print_roles(layout: dict[str, Any], empty: str) -> None:
+def _print_roles(layout: GetClusterLayoutResponse, empty: str) -> None:
     rows: list[Row] = [("ID", "Tags", "Zone", "Capacity", "Usable capacity")]
     for role in layout["roles"]:
         row: Row = (short_id(role["id"]), tags(role), role["zone"], capacity(role.get("capacity")))
         usable = role.get("usableCapacity")
-        if role.get("capacity") and usable is not None:
-            percent = 100 * usable / role["capacity"]
+        if (size := role.get("capacity")) and usable is not None:
+            percent = 100 * usable / size
             row = (*row, f"{format_size(usable, binary=True)} ({percent:.1f}%)")
         rows.append(row)
     if len(rows) == 1:
@@ -334,14 +360,14 @@ def _print_roles(layout: dict[str, Any], empty: str) -> None:
         print(f"Data replication factor: {data_copies}")
 
 
-def _redundancy(parameters: dict[str, Any]) -> str:
+def _redundancy(parameters: LayoutParameters | UpdateLayoutParameters) -> str:
     redundancy = parameters["zoneRedundancy"]
     return str(redundancy["atLeast"]) if isinstance(redundancy, dict) else str(redundancy)
 
 
-async def _known_nodes(api: Api, layout: dict[str, Any]) -> list[str]:
-    status = await api.call_by_name("GetClusterStatus")
-    return [node["id"] for node in (*status["nodes"], *layout["roles"])]
+async def _known_nodes(api: Api, layout: GetClusterLayoutResponse) -> list[str]:
+    status = await api.call(ops.GetClusterStatus({}))
+    return [node["id"] for node in status["nodes"]] + [role["id"] for role in layout["roles"]]
 
 
 def match_node(nodes: Iterable[str], pattern: str) -> str:
@@ -354,9 +380,10 @@ def match_node(nodes: Iterable[str], pattern: str) -> str:
     return found.pop()
 
 
-def _effective_role(layout: dict[str, Any], node: str) -> dict[str, Any] | None:
+def _effective_role(
+    layout: GetClusterLayoutResponse, node: str
+) -> LayoutNodeRole | NodeRoleChangeResponse | None:
     """Return a node's role, taking staged changes into account."""
-    change: dict[str, Any]
     for change in layout["stagedRoleChanges"]:
         if change["id"] == node:
             return None if change.get("remove") else change

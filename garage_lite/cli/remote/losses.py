@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time
@@ -11,14 +11,19 @@ from garage_lite.core.health.losses import METADATA_KINDS, LossKind
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.i18n import translate
 
-Report = dict[str, Any]
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import MultiResponse
+    from garage_lite.web.admin.api.health import LocalListLossesResponse, NodeLoss
 
 
 async def list_losses(context: Context, api: Api) -> int:
     """The exit code is 1 if a node did not answer."""
-    reports, is_complete = await _ask(context, api, "ListLosses")
+    responses, is_complete = await _ask(context, api, ops.ListLosses())
+    context.json.show(responses)
+    reports = responses["success"]
     for node, report in reports.items():
         for loss in report["losses"]:
             _print_loss(node, report["name"], loss)
@@ -40,11 +45,14 @@ async def accept(context: Context, api: Api) -> int:
     if not set(kinds) <= set(known):
         raise CommandFailed(f"--kind must be one of {', '.join(known)}")
     is_confirmed = context.values["yes"]
-    operation, body = ("AcceptLosses", {"kinds": kinds}) if is_confirmed else ("ListLosses", None)
-    reports, is_complete = await _ask(context, api, operation, body)
+    call = ops.AcceptLosses({"kinds": kinds}) if is_confirmed else ops.ListLosses()
+    responses, is_complete = await _ask(context, api, call)
+    for report in responses["success"].values():
+        report["losses"] = [one for one in report["losses"] if one["kind"] in (kinds or known)]
+    context.json.show(responses)
     is_any = False
-    for report in reports.values():
-        if found := [one for one in report["losses"] if one["kind"] in (kinds or known)]:
+    for report in responses["success"].values():
+        if found := report["losses"]:
             is_any = True
             names = ", ".join(one["kind"] for one in found)
             verb = "Accepted" if is_confirmed else "To accept"
@@ -59,20 +67,20 @@ async def accept(context: Context, api: Api) -> int:
 
 
 async def _ask(
-    context: Context, api: Api, operation: str, body: Any = None
-) -> tuple[dict[str, Report], bool]:
-    """Return the responses by node, and whether every node that keeps a record has answered."""
+    context: Context, api: Api, call: NodeCall[LocalListLossesResponse]
+) -> tuple[MultiResponse[LocalListLossesResponse], bool]:
+    """Return the responses, and whether every node that keeps a record has answered."""
     node = context.values["node"]
-    responses = await api.untyped_on_nodes(operation, node is None, body, node=node)
+    responses = await api.on_nodes(call, node is None, node=node)
     if not responses["success"]:
         raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
     failed = {id: why for id, why in responses["error"].items() if "NoSuchEndpoint" not in why}
     for id, why in failed.items():
         print(f"Node {id[:16]} did not answer: {printable(why)}", file=sys.stderr)
-    return responses["success"], not failed
+    return responses, not failed
 
 
-def _print_loss(node: str, name: str, loss: dict[str, Any]) -> None:
+def _print_loss(node: str, name: str, loss: NodeLoss) -> None:
     print(f"==== {loss['kind']} on node {node[:16]}, since {format_time(loss['since'])} ====")
     reason, *more = loss["details"] or ["?"]
     values = {"name": name, "reason": reason, "count": loss["blockCount"]}
@@ -88,7 +96,7 @@ def _print_loss(node: str, name: str, loss: dict[str, Any]) -> None:
     print()
 
 
-def _consequences(report: Report, kinds: set[str]) -> list[str]:
+def _consequences(report: LocalListLossesResponse, kinds: set[str]) -> list[str]:
     lines = []
     if kinds != {LossKind.REPAIRED.value}:
         lines.append("Once no loss is left, a backup may replace the last complete one.")
@@ -96,9 +104,9 @@ def _consequences(report: Report, kinds: set[str]) -> list[str]:
         lines.append("Objects with missing blocks stay in `troubles` until deleted or replaced.")
     if any(kind.value in kinds for kind in METADATA_KINDS):
         blocks = "Blocks without a reference"
-        if report["keptBlocks"] is not None:
-            count, size = format_count(report["keptBlocks"], "block"), report["keptBytes"]
-            blocks += f" ({count}, {format_size(size)})"
+        count, size = report["keptBlocks"], report["keptBytes"]
+        if count is not None and size is not None:
+            blocks += f" ({format_count(count, 'block')}, {format_size(size)})"
         if report["metadataDamaged"]:
             lines.append(f"{blocks} may be kept until `doctor --repair` has repaired the metadata.")
             lines.append("Until then, lifecycle rules and other cleanups may stay paused.")

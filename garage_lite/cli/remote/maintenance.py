@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Container, Mapping
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -19,6 +19,15 @@ from garage_lite.core.text.documents import json_problem, repair_json
 from garage_lite.core.text.normalize import decode_text, printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import NodeCall, Response, ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import MultiResponse
+    from garage_lite.web.admin.api.node import (
+        LocalCompactMetadataResponse,
+        RepairType,
+        WorkerInfoResp,
+    )
 
 POLL_SECONDS: Final = 1.0
 _PERMANENT_WORKERS: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}
@@ -38,14 +47,14 @@ _TEMPORARY_WORKERS: Final = {
 _WAKING_POLLS: Final = 2
 """A permanent worker that is still idle after this many polls had nothing to do."""
 
-WorkersByNode = dict[str, dict[int, dict[str, Any]]]
+WorkersByNode = dict[str, dict[int, "WorkerInfoResp"]]
 """The status of each worker, by node and worker id."""
-RepairByNode = dict[str, dict[str, Any] | None]
+RepairByNode = dict[str, "WorkerInfoResp | None"]
 """The status of the repair's worker on each node, if the node has one."""
 
 
 async def _fetch_workers(context: Context, api: Api) -> WorkersByNode:
-    responses = await _on_nodes(context, api, "ListWorkers", {})
+    responses = await _on_nodes(context, api, ops.ListWorkers({}))
     return {
         name: {worker["id"]: worker for worker in workers}
         for name, workers in responses["success"].items()
@@ -86,8 +95,8 @@ async def _follow_repair(
 
 
 def _repair_worker(
-    what: str, workers: Mapping[int, dict[str, Any]], before: Mapping[int, Any]
-) -> dict[str, Any] | None:
+    what: str, workers: Mapping[int, WorkerInfoResp], before: Container[int]
+) -> WorkerInfoResp | None:
     """Return the worker that runs the repair on one node, or None if there is none."""
     name = _PERMANENT_WORKERS.get(what) or _TEMPORARY_WORKERS[what]
     for number in sorted(workers, reverse=True):
@@ -97,19 +106,19 @@ def _repair_worker(
     return None
 
 
-def _running(found: RepairByNode) -> list[tuple[str, dict[str, Any]]]:
+def _running(found: RepairByNode) -> list[tuple[str, WorkerInfoResp]]:
     return [(n, w) for n, w in found.items() if w and _is_at_work(w)]
 
 
-def _is_at_work(worker: dict[str, Any]) -> bool:
+def _is_at_work(worker: WorkerInfoResp) -> bool:
     if worker["state"] != "idle":
-        return bool(worker["state"] != "done")
+        return worker["state"] != "done"
     # A scrub is idle in the middle of a run while the node indexes its packs.
     is_scrub = worker["name"] == _PERMANENT_WORKERS["scrub"]
     return is_scrub and worker["progress"] is not None and "undone" not in worker
 
 
-def _undone(worker: dict[str, Any]) -> str | None:
+def _undone(worker: WorkerInfoResp) -> str | None:
     """Return why a worker that is idle has not finished its repair."""
     if worker["name"] in _PERMANENT_WORKERS.values():
         return worker.get("undone") or ("it was stopped" if worker["queueLength"] else None)
@@ -145,7 +154,8 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
                 (short_id(node), "Error: the node no longer knows this repair. Was it restarted?")
             )
             continue
-        errors = worker["errors"] - before.get(node, {}).get(worker["id"], {"errors": 0})["errors"]
+        earlier = before.get(node, {}).get(worker["id"])
+        errors = worker["errors"] - (earlier["errors"] if earlier else 0)
         undone = _undone(worker)
         failed += bool(errors or undone)
         outcome = (
@@ -156,8 +166,8 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
                 f"Repair stopped early after {format_count(errors, 'error')}. Fix the cause and "
                 "run it again"
             )
-        elif worker.get("failed"):
-            outcome = f"Repair failed: {worker['lastError']['message']}"
+        elif worker.get("failed") and (last := worker["lastError"]):
+            outcome = f"Repair failed: {last['message']}"
         elif undone:
             outcome = f"Repair incomplete: {undone}"
         rows.append((short_id(node), outcome))
@@ -168,7 +178,12 @@ def _print_results(found: RepairByNode, before: WorkersByNode) -> None:
 
 _C1 = re.compile("[\x7f-\x9f]")
 """Control characters that JSON leaves unescaped but that a terminal interprets."""
-_REPAIR_NAMES = {
+_REPAIR_TYPES: Final[dict[str, RepairType]] = {
+    "tables": "tables",
+    "blocks": "blocks",
+    "versions": "versions",
+    "rebalance": "rebalance",
+    "aliases": "aliases",
     "mpu": "multipartUploads",
     "block-refs": "blockRefs",
     "block-rc": "blockRc",
@@ -178,17 +193,14 @@ COMPACT_SECONDS = 6 * 3600.0 + 60
 SNAPSHOT_SECONDS = 1860.0
 """Longer than a node's own timeout for a snapshot on another node."""
 _WORKER_COLUMNS = "TID", "State", "Name", "Tranq", "Done", "Queue", "Errors", "Consec", "Last"
-_PROGRESS = (
-    ("Progress:", "progress"),
-    ("Queue length:", "queueLength"),
-    ("Persistent errors:", "persistentErrors"),
-)
 _STATES = {"busy": "Busy", "idle": "Idle", "done": "Done"}
 
 
 async def worker_list(context: Context, api: Api) -> None:
-    wanted = {"busyOnly": context.values["busy"], "errorOnly": context.values["errors"]}
-    workers = await api.untyped_on_node("ListWorkers", wanted, node=context.values["node"])
+    values = context.values
+    call = ops.ListWorkers({"busyOnly": values["busy"], "errorOnly": values["errors"]})
+    workers = await api.on_node(call, node=values["node"])
+    context.json.show(workers)
     rows: list[Row] = [_WORKER_COLUMNS]
     for worker in sorted(workers, key=_worker_order):
         last, errors = worker.get("lastError"), worker["errors"]
@@ -215,9 +227,8 @@ async def worker_info(context: Context, api: Api) -> None:
     text = context.values["tid"]
     if not (text.isascii() and text.isdigit()):
         raise CommandFailed(f"a task id must be a number, not {text!r}")
-    worker = await api.untyped_on_node(
-        "GetWorkerInfo", {"id": int(text)}, node=context.values["node"]
-    )
+    worker = await api.on_node(ops.GetWorkerInfo({"id": int(text)}), node=context.values["node"])
+    context.json.show(worker)
     state = _state(worker)
     if isinstance(worker["state"], dict):
         pause = worker["state"]["throttled"]["durationSecs"]
@@ -226,7 +237,7 @@ async def worker_info(context: Context, api: Api) -> None:
         ("Task id:", str(worker["id"])),
         ("Worker name:", worker["name"]),
         ("Worker state:", state),
-        *_present(worker, ("Tranquility:", "tranquility")),
+        *_present("Tranquility:", worker.get("tranquility")),
         ("",),
         ("Total errors:", str(worker["errors"])),
         ("Consecutive errs:", str(worker["consecutiveErrors"])),
@@ -234,7 +245,12 @@ async def worker_info(context: Context, api: Api) -> None:
     last = worker.get("lastError")
     if last:
         rows += [("Last error:", last["message"]), ("Last error time:", age(last["secsAgo"]))]
-    rows += [("",), *_present(worker, *_PROGRESS)]
+    rows += [
+        ("",),
+        *_present("Progress:", worker.get("progress")),
+        *_present("Queue length:", worker.get("queueLength")),
+        *_present("Persistent errors:", worker.get("persistentErrors")),
+    ]
     messages = worker.get("freeform") or ()
     if messages and len(rows[-1]) > 1:
         rows.append(("",))
@@ -243,25 +259,26 @@ async def worker_info(context: Context, api: Api) -> None:
     print_table(rows if len(rows[-1]) > 1 else rows[:-1])
 
 
-def _present(worker: dict[str, Any], *fields: tuple[str, str]) -> list[Row]:
-    return [(title, str(worker[f])) for title, f in fields if worker.get(f) is not None]
+def _present(title: str, value: str | int | None) -> list[Row]:
+    return [] if value is None else [(title, str(value))]
 
 
-def _state(worker: dict[str, Any]) -> str:
+def _state(worker: WorkerInfoResp) -> str:
     if worker.get("failed"):
         return "Failed"
     state = worker["state"]
     return "Busy*" if isinstance(state, dict) else _STATES.get(state, str(state))
 
 
-def _worker_order(worker: dict[str, Any]) -> tuple[int, int]:
+def _worker_order(worker: WorkerInfoResp) -> tuple[int, int]:
     order = {"Busy": 0, "Busy*": 0, "Idle": 1}
     return order.get(_state(worker), 2), worker["id"]
 
 
 async def worker_get(context: Context, api: Api) -> None:
-    body = {"variable": context.values["variable"]}
-    responses = await _on_nodes(context, api, "GetWorkerVariable", body)
+    call = ops.GetWorkerVariable({"variable": context.values["variable"]})
+    responses = await _on_nodes(context, api, call)
+    context.json.show(responses)
     print_table(
         [
             (short_id(node), name, str(value))
@@ -273,20 +290,24 @@ async def worker_get(context: Context, api: Api) -> None:
 
 
 async def worker_set(context: Context, api: Api) -> None:
-    body = {"variable": context.values["variable"], "value": context.values["value"]}
-    responses = await _on_nodes(context, api, "SetWorkerVariable", body)
+    values = context.values
+    call = ops.SetWorkerVariable({"variable": values["variable"], "value": values["value"]})
+    responses = await _on_nodes(context, api, call)
+    context.json.show(responses)
     rows = [(short_id(n), a["variable"], str(a["value"])) for n, a in responses["success"].items()]
     print_table(rows)
     _print_failures(responses)
 
 
-async def _on_nodes(context: Context, api: Api, operation: str, body: Any) -> Any:
+async def _on_nodes(
+    context: Context, api: Api, call: NodeCall[Response]
+) -> MultiResponse[Response]:
     """Call an operation on the nodes that the command line selects."""
     values = context.values
-    return await api.untyped_on_nodes(operation, values["all_nodes"], body, node=values["node"])
+    return await api.on_nodes(call, values["all_nodes"], node=values["node"])
 
 
-def _print_failures(responses: dict[str, Any]) -> None:
+def _print_failures(responses: MultiResponse[Response]) -> None:
     """Print each node's error, and raise CommandFailed if no node succeeded.
 
     As in Garage, the command does not fail if only some nodes are unreachable.
@@ -298,7 +319,7 @@ def _print_failures(responses: dict[str, Any]) -> None:
         _check_all(responses)
 
 
-def _check_all(responses: dict[str, Any]) -> None:
+def _check_all(responses: MultiResponse[Response]) -> None:
     if responses["error"]:
         raise CommandFailed(f"{format_count(len(responses['error']), 'node')} returned an error")
 
@@ -309,9 +330,9 @@ async def repair(context: Context, api: Api) -> None:
     if (what == "scrub") != (step is not None):
         raise CommandFailed("expected: repair scrub start|pause|resume|cancel, or another repair")
     context.require_yes("Please add --yes to start the repair operation")
-    kind: Any = {"scrub": step} if what == "scrub" else _REPAIR_NAMES.get(what, what)
+    kind: RepairType = {"scrub": step} if what == "scrub" else _REPAIR_TYPES[what]
     before = await _fetch_workers(context, api) if values["follow"] else {}
-    responses = await _on_nodes(context, api, "LaunchRepairOperation", {"repairType": kind})
+    responses = await _on_nodes(context, api, ops.LaunchRepairOperation({"repairType": kind}))
     rows: list[Row] = [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
     rows += [(short_id(node), "Repair launched") for node in responses["success"]]
     print_table(rows)
@@ -321,16 +342,16 @@ async def repair(context: Context, api: Api) -> None:
 
 
 async def snapshot(context: Context, api: Api) -> None:
-    call = "CreateMetadataSnapshot", SNAPSHOT_SECONDS
+    call = ops.CreateMetadataSnapshot(), SNAPSHOT_SECONDS
     await _run_on_nodes(context, api, *call, "Taking a snapshot", lambda _: "Snapshot created")
 
 
 async def compact(context: Context, api: Api) -> None:
-    call = "CompactMetadata", COMPACT_SECONDS
+    call = ops.CompactMetadata(), COMPACT_SECONDS
     await _run_on_nodes(context, api, *call, "Compacting the metadata", _compacted)
 
 
-def _compacted(sizes: dict[str, int]) -> str:
+def _compacted(sizes: LocalCompactMetadataResponse) -> str:
     before, after = format_size(sizes["bytesBefore"]), format_size(sizes["bytesAfter"])
     result = f"{before} before, {after} after ({format_size(sizes['walBytes'])} of it is WAL)"
     if sizes["snapshotBytes"]:
@@ -339,14 +360,18 @@ def _compacted(sizes: dict[str, int]) -> str:
 
 
 async def _run_on_nodes(
-    context: Context, api: Api, name: str, seconds: float, title: str, result: Callable[[Any], str]
+    context: Context,
+    api: Api,
+    call: NodeCall[Response],
+    seconds: float,
+    title: str,
+    result: Callable[[Response], str],
 ) -> None:
     """Call a slow operation on the selected nodes, and print the result of each."""
     values = context.values
     async with showing_elapsed(title):
-        responses = await api.untyped_on_nodes(
-            name, values["all"], node=values["node"], seconds=seconds
-        )
+        responses = await api.on_nodes(call, values["all"], node=values["node"], seconds=seconds)
+    context.json.show(responses)
     rows: list[Row] = [("Node", "Result")]
     rows += [(short_id(node), result(each)) for node, each in responses["success"].items()]
     rows += [(short_id(n), f"Error: {m}") for n, m in responses["error"].items()]
@@ -366,5 +391,6 @@ async def json_api(context: Context, api: Api) -> None:
     response = await api.call_by_name(
         context.values["endpoint"], parameters, named=False, verbatim=True
     )
+    context.json.show(response)
     text = json.dumps(response, indent=2, ensure_ascii=False)
     print(_C1.sub(lambda match: f"\\u{ord(match[0]):04x}", text))

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -14,14 +14,23 @@ from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.i18n import translate
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import InviteClusterNodeRequest, StorageLimit
+    from garage_lite.web.admin.api.common import MultiResponse
+    from garage_lite.web.admin.api.node import (
+        LocalGetNodeInfoResponse,
+        LocalSetNodeStorageLimitResponse,
+    )
 
 _SCOPE_WARNINGS: Final = {"local": "network.local_only", "ipv6": "network.ipv6_only"}
 
 
 async def connect(context: Context, api: Api) -> None:
     """Connect the node to a peer and print `Success.`, as Garage does."""
-    (result,) = await api.call_by_name("ConnectClusterNodes", [context.values["peer"]])
+    (result,) = await api.call(ops.ConnectClusterNodes([context.values["peer"]]))
     if not result["success"]:
         raise CommandFailed(f"Failure: {result['error']}")
     print("Success.")
@@ -29,12 +38,15 @@ async def connect(context: Context, api: Api) -> None:
 
 async def invite(context: Context, api: Api) -> None:
     """Create an invitation and print its join string on a separate line, with instructions."""
+    if context.values["quiet"] and context.json.is_wanted:
+        raise CommandFailed("Please specify only --quiet or --json")
     duration = context.values["expires_in"]
-    body = {}
+    body: InviteClusterNodeRequest = {}
     if duration is not None:
         body["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
-    invitation = await api.call_by_name("InviteClusterNode", body)
-    if warning := _SCOPE_WARNINGS.get(invitation.get("addressScope")):
+    invitation = await api.call(ops.InviteClusterNode(body))
+    context.json.show(invitation)
+    if warning := _SCOPE_WARNINGS.get(invitation.get("addressScope", "")):
         text = translate("en", warning, addresses=", ".join(invitation["addresses"]))
         advice = "For another home, run `garage-lite node open-port` and invite again."
         print(f"Warning: {text} {advice}", file=sys.stderr)
@@ -51,9 +63,12 @@ async def invite(context: Context, api: Api) -> None:
 
 async def open_port(context: Context, api: Api) -> int:
     """The exit code is 1 if the router opened the port, but not on a public address."""
-    port = await api.call_by_name("SetRouterPort", {"open": True})
-    if port.get("ipv4Error"):
-        print(translate("en", "network.no_ipv4", reason=printable(port["ipv4Error"]["message"])))
+    port = await api.call(ops.SetRouterPort({"open": True}))
+    if port is None:
+        raise CommandFailed("The router has not opened the port.")
+    context.json.show(port)
+    if error := port.get("ipv4Error"):
+        print(translate("en", "network.no_ipv4", reason=printable(error["message"])))
     else:
         text = "network.port_open" if port.get("isPublic", True) else "network.port_private"
         print(translate("en", text, host=port["host"] or "?", port=port["port"]))
@@ -63,12 +78,13 @@ async def open_port(context: Context, api: Api) -> int:
 
 
 async def close_port(context: Context, api: Api) -> None:
-    await api.call_by_name("SetRouterPort", {"open": False})
+    await api.call(ops.SetRouterPort({"open": False}))
     print("The node no longer asks the router to keep its port open.")
 
 
 async def invitations(context: Context, api: Api) -> None:
-    found = await api.call_by_name("ListClusterInvitations")
+    found = await api.call(ops.ListClusterInvitations())
+    context.json.show(found)
     if not found:
         print("This node has no open invitations.")
         return
@@ -81,7 +97,7 @@ async def invitations(context: Context, api: Api) -> None:
 
 
 async def revoke(context: Context, api: Api) -> None:
-    revoked = await api.call_by_name("RevokeClusterInvitation", {"id": context.values["id"]})
+    revoked = await api.call(ops.RevokeClusterInvitation({"id": context.values["id"]}))
     print("Success.")
     if revoked["joinedBy"] is not None:
         print(
@@ -91,7 +107,7 @@ async def revoke(context: Context, api: Api) -> None:
 
 
 async def admit(context: Context, api: Api) -> None:
-    await api.call_by_name("AdmitClusterNode", {"id": context.values["id"]})
+    await api.call(ops.AdmitClusterNode({"id": context.values["id"]}))
     print("Success.")
 
 
@@ -102,9 +118,9 @@ async def remove(context: Context, api: Api) -> None:
     )
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:
-        status = await api.call_by_name("GetClusterStatus")
+        status = await api.call(ops.GetClusterStatus({}))
         node = match_node([each["id"] for each in status["nodes"]], node)
-    await api.call_by_name("RemoveClusterNode", {"id": node})
+    await api.call(ops.RemoveClusterNode({"id": node}))
     print(
         f"Success. To admit it again: garage-lite node admit {node}\n"
         'The node still knows the rpc_secret. Unless the cluster has rpc_admission = "explicit", '
@@ -115,12 +131,13 @@ async def remove(context: Context, api: Api) -> None:
 async def limit(context: Context, api: Api) -> None:
     """Show the storage limit of the selected nodes, after setting it if a size is given."""
     values = context.values
-    operation, body = "GetNodeInfo", {}
-    if values["size"] is not None:
-        operation, body = "SetNodeStorageLimit", {"limit": _limit_bytes(values["size"])}
-    responses = await api.untyped_on_nodes(
-        operation, values["all_nodes"], body, node=values["node"]
-    )
+    all_nodes, selected = values["all_nodes"], values["node"]
+    if values["size"] is None:
+        responses = _limits(await api.on_nodes(ops.GetNodeInfo(), all_nodes, node=selected))
+    else:
+        call = ops.SetNodeStorageLimit({"limit": _limit_bytes(values["size"])})
+        responses = await api.on_nodes(call, all_nodes, node=selected)
+    context.json.show(responses)
     rows = [
         (short_id(node), *_limit_cells(response.get("storageLimit")))
         for node, response in responses["success"].items()
@@ -132,13 +149,26 @@ async def limit(context: Context, api: Api) -> None:
         raise CommandFailed("; ".join(f"{short_id(n)}: {printable(errors[n])}" for n in errors))
 
 
+def _limits(
+    found: MultiResponse[LocalGetNodeInfoResponse],
+) -> MultiResponse[LocalSetNodeStorageLimitResponse]:
+    """Keep only the storage limits, so that showing and setting them have one result."""
+    return {
+        "success": {
+            node: {"storageLimit": info["storageLimit"]} if "storageLimit" in info else {}
+            for node, info in found["success"].items()
+        },
+        "error": found["error"],
+    }
+
+
 def _limit_bytes(text: str) -> int | None:
     if text.strip().lower() in ("none", "off", "unlimited"):
         return None
     return parsed(parse_size, text, suffix=", or `none` for no limit")
 
 
-def _limit_cells(shown: dict[str, Any] | None) -> tuple[str, str]:
+def _limit_cells(shown: StorageLimit | None) -> tuple[str, str]:
     if shown is None:
         return "none", "-"
     used = format_size(shown["used"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.remote.health import print_file_system_warnings, summary_lines
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
@@ -11,6 +11,11 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
 from garage_lite.cli.shell.terminal import print_warning, printable_lines
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster import NodeAssignedRole, NodeResp
+    from garage_lite.web.admin.api.health import ListClusterTroublesResponse
 
 _COLUMNS: Row = (
     "ID",
@@ -32,13 +37,15 @@ _SHOWN = frozenset({"no_layout", "node_off", "offline", "retiring", "clock_wrong
 
 
 async def status(context: Context, api: Api) -> None:
-    cluster = await api.call_by_name("GetClusterStatus", {"details": True})
-    layout = await api.call_by_name("GetClusterLayout")
+    cluster = await api.call(ops.GetClusterStatus({"details": True}))
+    layout = await api.call(ops.GetClusterLayout({}))
     troubles = await _troubles(api)
+    queues = troubles.get("resyncQueueLens", {}) if troubles else {}
     for node in cluster["nodes"]:
         # The node's own report is newer than what it last sent to its peers.
-        if node["id"] in troubles.get("resyncQueueLens", ()):
-            node["resyncQueueLen"] = troubles["resyncQueueLens"][node["id"]]
+        if node["id"] in queues:
+            node["resyncQueueLen"] = queues[node["id"]]
+    context.json.show({"status": cluster, "layout": layout, "troubles": troubles})
     staged = {c["id"] for c in layout["stagedRoleChanges"] if not c.get("remove")}
     up = [node for node in cluster["nodes"] if node["isUp"]]
     down = [
@@ -65,30 +72,31 @@ async def status(context: Context, api: Api) -> None:
         # on stderr: common in new clusters, where scripts count the lines with ids
         if node.get("catchingUp"):
             print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
-    print_file_system_warnings(troubles)
-    _print_troubles(troubles)
+    if troubles is not None:
+        print_file_system_warnings(troubles)
+        _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):
         print("\nRun `garage-lite layout show` to check the proposed layout and apply it.\n")
 
 
-async def _troubles(api: Api) -> dict[str, Any]:
-    """Return the cluster's problems. The list of nodes is still useful if that fails."""
+async def _troubles(api: Api) -> ListClusterTroublesResponse | None:
+    """Return the cluster's problems, or None if that fails. The list of nodes is still useful."""
     try:
-        return dict(await api.call_by_name("ListClusterTroubles"))
+        return await api.call(ops.ListClusterTroubles())
     except CommandFailed as error:
         print(f"The health check failed: {printable_lines(str(error))}", file=sys.stderr)
-        return {"troubles": []}
+        return None
 
 
-def _print_troubles(found: dict[str, Any]) -> None:
+def _print_troubles(found: ListClusterTroublesResponse) -> None:
     """Print the problems that the tables do not show, to stderr because scripts parse stdout."""
     if lines := summary_lines(found, without=_SHOWN):
         sys.stdout.flush()
         print("", *lines, "For details, run `garage-lite troubles`.", sep="\n", file=sys.stderr)
 
 
-def _warnings(nodes: list[dict[str, Any]]) -> list[str]:
+def _warnings(nodes: list[NodeResp]) -> list[str]:
     """Return the connected node's alarms, and a warning for each node whose clock differs from its
     own."""
     lines = [alarm for node in nodes for alarm in node.get("alarms", ())]
@@ -104,32 +112,33 @@ def _warnings(nodes: list[dict[str, Any]]) -> list[str]:
     return lines
 
 
-def _healthy(node: dict[str, Any], staged: set[str]) -> Row:
+def _healthy(node: NodeResp, staged: set[str]) -> Row:
     queue = node.get("resyncQueueLen")
     last = ("N/A" if queue is None else str(queue), node.get("garageVersion") or "?")
     address = node.get("addr") or "N/A"
     if node.get("relayed"):
         address += " (relayed)"
     start = (short_id(node["id"]), node.get("hostname") or "?", address)
-    available = "" if node.get("role") is None else _available(node, node["role"])
+    role = node.get("role")
+    available = "" if role is None else _available(node, role)
     return (*start, *_role_cells(node, staged), available, *last)
 
 
-def _failed(node: dict[str, Any], staged: set[str]) -> Row:
+def _failed(node: NodeResp, staged: set[str]) -> Row:
     seen = node.get("lastSeenSecsAgo")
     last_seen = "never seen" if seen is None else age(seen)
     start = (short_id(node["id"]), node.get("hostname") or "?")
     return (*start, *_role_cells(node, staged), last_seen)
 
 
-def _role_cells(node: dict[str, Any], staged: set[str]) -> Row:
+def _role_cells(node: NodeResp, staged: set[str]) -> Row:
     role = node.get("role")
     if role is None:
         return "", "", _without_role(node, staged)
     return tags(role), role["zone"], capacity(role.get("capacity"))
 
 
-def _without_role(node: dict[str, Any], staged: set[str]) -> str:
+def _without_role(node: NodeResp, staged: set[str]) -> str:
     if node["id"] in staged:
         return "pending..."
     if node.get("drained") is False:
@@ -137,7 +146,7 @@ def _without_role(node: dict[str, Any], staged: set[str]) -> str:
     return "draining metadata.." if node.get("draining") else _NO_ROLE
 
 
-def _available(node: dict[str, Any], role: dict[str, Any]) -> str:
+def _available(node: NodeResp, role: NodeAssignedRole) -> str:
     space = node.get("dataPartition")
     if role.get("capacity") is None:
         return "N/A"
@@ -149,7 +158,10 @@ def _available(node: dict[str, Any], role: dict[str, Any]) -> str:
 
 async def health(context: Context, api: Api) -> None:
     """Print the cluster's health. Raises CommandFailed if the cluster is unavailable."""
-    found = await api.call_by_name("GetClusterHealth")
+    if context.values["quiet"] and context.json.is_wanted:
+        raise CommandFailed("Please specify only --quiet or --json")
+    found = await api.call(ops.GetClusterHealth())
+    context.json.show(found)
     if not context.values["quiet"]:
         print_table(
             [
@@ -172,12 +184,11 @@ async def health(context: Context, api: Api) -> None:
 
 async def stats(context: Context, api: Api) -> None:
     values = context.values
-    nodes = await api.untyped_on_nodes(
-        "GetNodeStatistics", values["all_nodes"], node=values["node"]
-    )
+    nodes = await api.on_nodes(ops.GetNodeStatistics(), values["all_nodes"], node=values["node"])
     for node, found in nodes["success"].items():
         print(f"==== NODE [{short_id(node)}] ====\n{printable_lines(found['freeform'].rstrip())}\n")
     for node, message in nodes["error"].items():
         print(f"==== NODE [{short_id(node)}] ====\nError: {message}\n")
-    cluster = await api.call_by_name("GetClusterStatistics")
+    cluster = await api.call(ops.GetClusterStatistics())
+    context.json.show({"nodes": nodes, "cluster": cluster})
     print(f"==== CLUSTER STATISTICS ====\n{printable_lines(cluster['freeform'].rstrip())}\n")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -119,3 +120,10 @@ def test_limits_are_nested() -> None:
     """The client's timeout must be longer than the node's timeout for its peers."""
     assert PEER_SECONDS < cli_context.CALL_SECONDS
     assert SNAPSHOT_SECONDS < maintenance.SNAPSHOT_SECONDS
+
+
+async def test_a_peers_health_check_loads_no_types(lone: Lone, monkeypatch) -> None:
+    for name in ("protocol.validation", "api.common", "api.health"):
+        monkeypatch.setitem(sys.modules, f"garage_lite.web.admin.{name}", None)  # imports now fail
+    found = await call(lone.context, "GetNodeHealth", {"node": "self", "body": {}})
+    assert found["success"][HERE.hex()]["troubles"] == []

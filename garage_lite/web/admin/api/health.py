@@ -198,21 +198,21 @@ class FileSystemWarning(TypedDict):
 
 
 class ListClusterTroublesResponse(TypedDict):
-    """Garage Lite: the current problems of the cluster."""
+    """Garage Lite: the current problems of the cluster. Only older releases omit fields."""
 
     safety: ClusterSafety
     """Redundancy of the stored data"""
     troubles: list[ClusterTrouble]
     """Ongoing problems, with suggested actions"""
-    notices: list[ClusterNotice]
+    notices: NotRequired[list[ClusterNotice]]
     """States that raise no alert"""
-    durability: LayoutDurability
+    durability: NotRequired[LayoutDurability]
     """Fault tolerance of the layout"""
-    zoneWarnings: list[ZoneWarning]
+    zoneWarnings: NotRequired[list[ZoneWarning]]
     """Zones with several spellings"""
-    resyncQueueLens: dict[str, int]
+    resyncQueueLens: NotRequired[dict[str, int]]
     """Current length of the resync queue of each node that reported, by ID"""
-    fileSystemWarnings: list[FileSystemWarning]
+    fileSystemWarnings: NotRequired[list[FileSystemWarning]]
     """File systems that may lose acknowledged writes. They raise no alert"""
 
 
