@@ -151,7 +151,7 @@ async def key_policy(context: Context, api: Api) -> None:
     change, key = _policy_change(context), await find_key(api, context.values["key"])
     if change:
         key = await api.call_by_name("UpdateKey", {"id": key["accessKeyId"], "body": change})
-    _print_policy(key, is_changed=bool(change))
+    _print_policy(dict(key), is_changed=bool(change))
 
 
 def _policy_change(context: Context) -> dict[str, str]:

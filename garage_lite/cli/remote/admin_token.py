@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from garage_lite.cli.remote.key import changed_expiry, delete_all_expired, expiry
+from garage_lite.cli.remote.key import add_changed_expiry, add_expiry, delete_all_expired
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.core.text.normalize import printable
+from garage_lite.web.admin.api import ops
 
 
 async def list_tokens(context: Context, api: Api) -> None:
@@ -32,7 +33,8 @@ async def info(context: Context, api: Api) -> None:
 
 
 async def create(context: Context, api: Api) -> None:
-    body = expiry(context)
+    body: Any = {}
+    add_expiry(context, body)
     if context.values["name"] is not None:
         body["name"] = context.values["name"]
     if context.values["scope"] is not None:
@@ -52,7 +54,8 @@ async def rename(context: Context, api: Api) -> None:
 
 async def set_token(context: Context, api: Api) -> None:
     token = await _find(context, api)
-    body = changed_expiry(context)
+    body: Any = {}
+    add_changed_expiry(context, body)
     if context.values["scope"] is not None:
         body["scope"] = changed_scope(token["scope"], context.values["scope"])
     await _update(api, token, body)
@@ -69,7 +72,14 @@ async def delete(context: Context, api: Api) -> None:
 
 async def delete_expired(context: Context, api: Api) -> None:
     tokens = await api.call_by_name("ListAdminTokens")
-    await delete_all_expired(context, api, tokens, "AdminToken", "token", "admin API tokens")
+    await delete_all_expired(
+        context,
+        api,
+        [{"id": each["id"], "name": each["name"]} for each in tokens if each["expired"]],
+        ops.DeleteExpiredAdminTokens,
+        lambda token_id: ops.DeleteAdminToken({"id": token_id}),
+        ("token", "admin API tokens"),
+    )
 
 
 def changed_scope(scope: list[str], wanted: str) -> list[str]:

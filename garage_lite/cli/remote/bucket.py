@@ -1,13 +1,13 @@
 """The `bucket` commands, which manage buckets and their aliases, permissions, quotas and websites.
 
-`print_bucket` produces the output of `bucket info` and of every command that changes a bucket.
+`show_bucket` produces the output of `bucket info` and of every command that changes a bucket.
 """
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -30,9 +30,36 @@ from garage_lite.core.model.setting_json import cors_json
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import parse_count, parse_duration_ms, parse_size
+from garage_lite.web.admin.api import Operation, ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import NewBucketEncryption
+    from garage_lite.web.admin.api.buckets import (
+        ApiBucketQuotas,
+        BucketAliasRequest,
+        BucketKeyPermChangeRequest,
+        BucketRoutes,
+        CleanupIncompleteUploadsResponse,
+        CorsRule,
+        DefaultRetention,
+        GetBucketInfoResponse,
+        GetBucketInfoWebsiteResponse,
+        LifecycleFilter,
+        LifecycleRule,
+        UpdateBucketRequestBody,
+        WebsiteRedirect,
+        WebsiteRedirectAll,
+        WebsiteRoutingRule,
+    )
+    from garage_lite.web.admin.api.objects import InspectObjectResponse, InspectObjectVersion
 
 
-def print_bucket(bucket: dict[str, Any]) -> None:
+def show_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:
+    context.json.show(bucket)
+    print_bucket(context, bucket)
+
+
+def print_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:
     """Print a bucket's details. Unset features are omitted, so scripts written for Garage see the
     lines that they expect."""
     print("==== BUCKET INFORMATION ====")
@@ -46,7 +73,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     ]
     rows += _unfinished(bucket)
     rows += [("",), ("Website access:", format_bool(bucket["websiteAccess"]))]
-    rows += _website(bucket.get("websiteConfig") or {})
+    rows += _website(bucket.get("websiteConfig"))
     if bucket.get("websiteCacheSeconds"):
         rows.append(("  cache time:", f"{bucket['websiteCacheSeconds']} s"))
     rows += [("  address:", url) for url in bucket.get("websiteUrls", [])]
@@ -57,7 +84,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     if bucket.get("versioning"):
         rows += [("",), ("Versioning:", bucket["versioning"].lower())]
         rows.append(("  old versions:", "count in the size; see `garage-lite bucket versioning`"))
-    if set(bucket.get("publicRoutes", ())) - {"website"}:
+    if set(bucket.get("publicRoutes") or ()) - {"website"}:
         rows += [("",), ("Public access:", public_routes_text(bucket))]
     if bucket.get("encryption"):
         rows += [("",), ("Default encryption:", f"SSE-S3 ({bucket['encryption']})")]
@@ -71,6 +98,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
         rows += [("",), (title, names[0]), *(("", name) for name in names[1:])]
     print_table(rows)
     _print_rules(bucket)
+    print_public_access(context, bucket)
     _print_protection(bucket)
 
     print("\n==== KEYS FOR THIS BUCKET ====")
@@ -83,7 +111,7 @@ def print_bucket(bucket: dict[str, Any]) -> None:
     print_table(keys)
 
 
-def _unfinished(bucket: dict[str, Any]) -> list[Row]:
+def _unfinished(bucket: GetBucketInfoResponse) -> list[Row]:
     if not bucket["unfinishedUploads"]:
         return []
     return [
@@ -96,7 +124,7 @@ def _unfinished(bucket: dict[str, Any]) -> list[Row]:
     ]
 
 
-def _quotas(quotas: dict[str, Any]) -> list[Row]:
+def _quotas(quotas: ApiBucketQuotas) -> list[Row]:
     size, objects = quotas.get("maxSize"), quotas.get("maxObjects")
     if size is None and objects is None:
         return []
@@ -108,7 +136,7 @@ def _quotas(quotas: dict[str, Any]) -> list[Row]:
     return rows
 
 
-def _website(site: dict[str, Any]) -> list[Row]:
+def _website(site: GetBucketInfoWebsiteResponse | None) -> list[Row]:
     if not site:
         return []
     rows: list[Row] = [
@@ -117,21 +145,23 @@ def _website(site: dict[str, Any]) -> list[Row]:
     ]
     every = site.get("redirectAllRequestsTo")
     if every:
-        rows.append(("  redirect all requests to:", _target(every)))
+        rows.append(("  redirect all requests to:", _origin(every)))
     return rows
 
 
-def _print_rules(bucket: dict[str, Any]) -> None:
-    routing = (bucket.get("websiteConfig") or {}).get("routingRules") or []
+def _print_rules(bucket: GetBucketInfoResponse) -> None:
+    site = bucket.get("websiteConfig")
+    routing = site.get("routingRules", []) if site else []
     print_section("ROUTING RULES", ("When", "Redirect to"), [_routing_row(r) for r in routing])
     head = "Origins", "Methods", "Headers", "Exposed headers", "Max age"
     print_section("CORS RULES", head, [_cors_row(rule) for rule in bucket.get("corsRules") or []])
     lifecycle = [_lifecycle_row(rule) for rule in bucket.get("lifecycleRules") or []]
     print_section("LIFECYCLE RULES", ("ID", "Status", "Applies to", "Action"), lifecycle)
-    print_public_access(bucket)
 
 
-def public_routes_text(bucket: dict[str, Any], member: str = "publicRoutes") -> str:
+def public_routes_text(
+    bucket: BucketRoutes, member: Literal["publicRoutes", "blockedRoutes"] = "publicRoutes"
+) -> str:
     names = {
         "policy": "bucket policy",
         "network": "bucket policy (certain networks only)",
@@ -143,27 +173,39 @@ def public_routes_text(bucket: dict[str, Any], member: str = "publicRoutes") -> 
     return ", ".join(names.get(route) or route for route in bucket.get(member, ()))
 
 
-def print_public_access(bucket: dict[str, Any]) -> None:
+def print_public_access(context: Context, bucket: GetBucketInfoResponse) -> None:
     """Print what everybody may do, and warn if that includes writing."""
-    public = bucket.get("publicAccess") or {}
-    kinds = ("read", "list", "write")
-    opened: list[Row] = [(what, name) for what in kinds for name in public.get(what, [])]
+    if not (public := bucket.get("publicAccess")):
+        return
+    kinds = {"read": public["read"], "list": public["list"], "write": public.get("write", [])}
+    opened: list[Row] = [(what, name) for what, names in kinds.items() for name in names]
     print_section("FOR EVERYBODY", ("May", "Which"), opened)
     if public.get("write"):
-        print(
+        warn(
+            context,
             "\nWarning: the bucket policy allows writes or deletions without an access key."
-            " Review it with `garage-lite bucket policy`."
+            " Review it with `garage-lite bucket policy`.",
         )
 
 
-def allows_any_origin(bucket: dict[str, Any]) -> bool:
+def warn(context: Context, text: str) -> None:
+    """Print a warning that is part of the text. With --json, it goes to standard error."""
+    print(text, file=sys.stderr if context.json.is_wanted else sys.stdout)
+
+
+def any_origin_rules(*, credentials: bool) -> list[CorsRule]:
+    # core/ builds the JSON, and can't import the type.
+    built: Any = cors_json(for_any_origin(credentials=credentials))
+    rules: list[CorsRule] = built
+    return rules
+
+
+def allows_any_origin(bucket: GetBucketInfoResponse) -> bool:
     """Return whether the CORS rules are those for every origin that an import sets."""
-    return bucket.get("corsRules") in [
-        cors_json(for_any_origin(credentials=each)) for each in (True, False)
-    ]
+    return bucket.get("corsRules") in [any_origin_rules(credentials=each) for each in (True, False)]
 
 
-def compatibility_rows(bucket: dict[str, Any]) -> list[Row]:
+def compatibility_rows(bucket: GetBucketInfoResponse) -> list[Row]:
     other = "custom rules" if bucket.get("corsRules") else "off"
     return [
         ("CORS for every origin:", "on" if allows_any_origin(bucket) else other),
@@ -172,7 +214,7 @@ def compatibility_rows(bucket: dict[str, Any]) -> list[Row]:
     ]
 
 
-def _print_protection(bucket: dict[str, Any]) -> None:
+def _print_protection(bucket: GetBucketInfoResponse) -> None:
     if switched_on := [row for row in compatibility_rows(bucket) if row[1] == "on"]:
         print("\n==== COMPATIBILITY ====")
         print_table(switched_on)
@@ -198,10 +240,9 @@ def _print_protection(bucket: dict[str, Any]) -> None:
     print_section("MEMBERS", ("Account", "Folders"), others)
 
 
-def lock_rows(bucket: dict[str, Any]) -> list[Row]:
+def lock_rows(bucket: GetBucketInfoResponse) -> list[Row]:
     """Describe the bucket's default and maximum retention, and what it locks as a vault."""
-    default = bucket.get("objectLock", {}).get("defaultRetention")
-    rows: list[Row] = [("Default retention:", retention_text(default))]
+    rows: list[Row] = [("Default retention:", retention_text(default_retention(bucket)))]
     if bucket.get("vault"):
         rows.append(("Vault:", "the retention starts when a version is deleted or overwritten"))
     for former in bucket.get("formerVaultPeriods", []):
@@ -212,88 +253,94 @@ def lock_rows(bucket: dict[str, Any]) -> list[Row]:
     return rows
 
 
-def max_retention_text(bucket: dict[str, Any]) -> str:
+def default_retention(bucket: GetBucketInfoResponse) -> DefaultRetention | None:
+    return bucket["objectLock"]["defaultRetention"] if "objectLock" in bucket else None
+
+
+def max_retention_text(bucket: GetBucketInfoResponse) -> str:
     if (days := bucket.get("maxRetentionDays")) is not None:
         return format_count(days, "day")
     return "that of the vault" if bucket.get("vault") else "none"
 
 
-def retention_text(retention: dict[str, Any] | None) -> str:
+def retention_text(retention: DefaultRetention | None) -> str:
     """Describe a bucket's default retention, as in `30 days, governance mode`."""
     if retention is None:
         return "none"
-    unit = "year" if "years" in retention else "day"
-    return f"{format_count(retention[unit + 's'], unit)}, {retention['mode'].lower()} mode"
+    days, years = retention.get("days"), retention.get("years")
+    period = format_count(years, "year") if years else format_count(days or 0, "day")
+    return f"{period}, {retention['mode'].lower()} mode"
 
 
-def _routing_row(rule: dict[str, Any]) -> Row:
+def _routing_row(rule: WebsiteRoutingRule) -> Row:
     condition, redirect = rule.get("Condition") or {}, rule["Redirect"]
-    when = _describe_fields(
-        condition, ("KeyPrefixEquals", "prefix {}"), ("HttpErrorCodeReturnedEquals", "error {}")
+    when = _describe(
+        ("prefix {}", condition.get("KeyPrefixEquals")),
+        ("error {}", condition.get("HttpErrorCodeReturnedEquals")),
     )
-    return when or "always", f"{redirect.get('HttpRedirectCode', '')} {_target(redirect)}".strip()
+    key = redirect.get("ReplaceKeyWith")
+    if key is None:
+        prefix = redirect.get("ReplaceKeyPrefixWith")
+        key = "<key>" if prefix is None else f"{prefix}<rest of key>"
+    return (
+        when or "always",
+        f"{redirect.get('HttpRedirectCode', '')} {_origin(redirect)}/{key}".strip(),
+    )
 
 
-def _target(redirect: dict[str, Any]) -> str:
-    """Format a redirect target as a URL. The scheme and host default to those of the request."""
-    host = redirect.get("HostName")
-    protocol = redirect.get("Protocol")
-    start = "" if host is None and protocol is None else f"{protocol or '<scheme>'}://"
-    start += host or ("<host>" if start else "")
-    if "HttpRedirectCode" not in redirect:
-        return start  # a redirect of all requests leaves the key unchanged
-    key = "<key>"
-    if "ReplaceKeyWith" in redirect:
-        key = redirect["ReplaceKeyWith"]
-    elif "ReplaceKeyPrefixWith" in redirect:
-        key = f"{redirect['ReplaceKeyPrefixWith']}<rest of key>"
-    return f"{start}/{key}"
+def _origin(redirect: WebsiteRedirect | WebsiteRedirectAll) -> str:
+    """Format the scheme and the host of a redirect. They default to those of the request."""
+    host, protocol = redirect.get("HostName"), redirect.get("Protocol")
+    if host is None and protocol is None:
+        return ""
+    return f"{protocol or '<scheme>'}://{host or '<host>'}"
 
 
-def _cors_row(rule: dict[str, Any]) -> Row:
-    lists = ("AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader")
+def _cors_row(rule: CorsRule) -> Row:
+    headers = rule.get("AllowedHeader"), rule.get("ExposeHeader")
     age = rule.get("MaxAgeSeconds")
     return (
-        *(",".join(rule.get(name) or ()) for name in lists),
+        *(
+            ",".join(each or ())
+            for each in (rule["AllowedOrigin"], rule["AllowedMethod"], *headers)
+        ),
         "" if age is None else f"{age} s",
     )
 
 
-def _lifecycle_row(rule: dict[str, Any]) -> Row:
-    criteria = rule.get("Filter") or {"Prefix": rule.get("Prefix")}
+def _lifecycle_row(rule: LifecycleRule) -> Row:
+    criteria: LifecycleFilter = rule.get("Filter") or {"Prefix": rule.get("Prefix")}
     criteria = criteria.get("And") or criteria
-    scope = _describe_fields(
-        criteria,
-        ("Prefix", "prefix {}"),
-        ("ObjectSizeGreaterThan", "larger than {} B"),
-        ("ObjectSizeLessThan", "smaller than {} B"),
+    scope = _describe(
+        ("prefix {}", criteria.get("Prefix")),
+        ("larger than {} B", criteria.get("ObjectSizeGreaterThan")),
+        ("smaller than {} B", criteria.get("ObjectSizeLessThan")),
+        *(("tag {}", f"{tag['Key']}={tag['Value']}") for tag in criteria.get("Tag") or ()),
     )
-    tags = (f"tag {tag['Key']}={tag['Value']}" for tag in criteria.get("Tag") or ())
-    scope = ", ".join(filter(None, (scope, *tags)))
-    action = _describe_fields(
-        (rule.get("Expiration") or {})
-        | (rule.get("NoncurrentVersionExpiration") or {})
-        | (rule.get("AbortIncompleteMultipartUpload") or {}),
-        ("Days", "expire after {} days"),
-        ("Date", "expire on {:.10}"),
-        ("ExpiredObjectDeleteMarker", "drop lone delete markers"),
-        ("NoncurrentDays", "drop old versions after {} days"),
-        ("NewerNoncurrentVersions", "but keep {}"),
-        ("DaysAfterInitiation", "abort uploads after {} days"),
+    expiration = rule.get("Expiration") or {}
+    old, abort = rule.get("NoncurrentVersionExpiration"), rule.get("AbortIncompleteMultipartUpload")
+    action = _describe(
+        ("expire after {} days", expiration.get("Days")),
+        ("expire on {:.10}", expiration.get("Date")),
+        ("drop lone delete markers", expiration.get("ExpiredObjectDeleteMarker")),
+        ("drop old versions after {} days", old and old["NoncurrentDays"]),
+        ("but keep {}", old and old.get("NewerNoncurrentVersions")),
+        ("abort uploads after {} days", abort and abort["DaysAfterInitiation"]),
     )
     return rule.get("ID") or "", rule["Status"], scope or "all objects", action
 
 
-def _describe_fields(found: dict[str, Any], *phrases: tuple[str, str]) -> str:
-    return ", ".join(
-        phrase.format(found[name]) for name, phrase in phrases if found.get(name) not in (None, "")
-    )
+def _describe(*phrases: tuple[str, object]) -> str:
+    """Join the phrases that have a value."""
+    return ", ".join(phrase.format(value) for phrase, value in phrases if value not in (None, ""))
 
 
 async def list_buckets(context: Context, api: Api) -> None:
     rows: list[Row] = [("ID", "Created", "Global aliases", "Local aliases")]
-    buckets = await api.untyped_list_all("ListBuckets")
-    for bucket in sorted(buckets, key=lambda bucket: bucket.get("created") or ""):
+    buckets = await api.list_all(ops.ListBuckets)
+    buckets.sort(key=lambda bucket: bucket.get("created") or "")
+    context.json.show(buckets)
+    for bucket in buckets:
         local = [f"{a['accessKeyId']}:{a['alias']}" for a in bucket["localAliases"]]
         names = first_of(bucket["globalAliases"]), first_of(local)
         rows.append((short_id(bucket["id"]), format_date(bucket.get("created")), *names))
@@ -301,16 +348,18 @@ async def list_buckets(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    print_bucket(await api.untyped_find_bucket(context.values["bucket"]))
+    show_bucket(context, await api.find_bucket(context.values["bucket"]))
 
 
 async def create(context: Context, api: Api) -> None:
-    print_bucket(await api.call_by_name("CreateBucket", {"globalAlias": context.values["bucket"]}))
+    show_bucket(
+        context, await api.call(ops.CreateBucket({"globalAlias": context.values["bucket"]}))
+    )
 
 
 async def delete(context: Context, api: Api) -> None:
     name = context.values["bucket"]
-    bucket = await api.untyped_find_bucket(name)
+    bucket = await api.find_bucket(name)
     if any(alias != name for alias in bucket["globalAliases"]):
         raise CommandFailed(
             f"Bucket {name} still has other global aliases. Use `garage-lite bucket unalias` to "
@@ -325,7 +374,7 @@ async def delete(context: Context, api: Api) -> None:
         print(f"About to delete bucket {bucket['id']}.")
         raise CommandFailed("Add --yes flag to really perform this operation")
     try:
-        await api.call_by_name("DeleteBucket", {"id": bucket["id"]})
+        await api.call(ops.DeleteBucket({"id": bucket["id"]}))
     except CommandFailed as error:
         if bucket["objects"] or "versioning" not in bucket or "BucketNotEmpty" not in str(error):
             raise
@@ -337,53 +386,57 @@ async def delete(context: Context, api: Api) -> None:
 
 
 async def alias(context: Context, api: Api) -> None:
-    bucket = await api.untyped_find_bucket(context.values["bucket"])
-    body = {"bucketId": bucket["id"]}
+    bucket = await api.find_bucket(context.values["bucket"])
+    body: BucketAliasRequest = {"bucketId": bucket["id"]}
     if context.values["local"] is None:
         body["globalAlias"] = context.values["new_name"]
     else:
         key = await find_key(api, context.values["local"])
         body |= {"localAlias": context.values["new_name"], "accessKeyId": key["accessKeyId"]}
-    print_bucket(await api.call_by_name("AddBucketAlias", body))
+    show_bucket(context, await api.call(ops.AddBucketAlias(body)))
 
 
 async def unalias(context: Context, api: Api) -> None:
     name = context.values["name"]
     if context.values["local"] is None:
-        bucket = await api.call_by_name("GetBucketInfo", {"globalAlias": name})
-        body = {"bucketId": bucket["id"], "globalAlias": name}
+        bucket = await api.call(ops.GetBucketInfo({"globalAlias": name}))
+        body: BucketAliasRequest = {"bucketId": bucket["id"], "globalAlias": name}
     else:
         key = await find_key(api, context.values["local"])
         mine = [b for b in key["buckets"] if name in b["localAliases"]]
         if not mine:
             raise CommandFailed(f"No bucket called {name} in namespace of key {key['accessKeyId']}")
         body = {"bucketId": mine[0]["id"], "localAlias": name, "accessKeyId": key["accessKeyId"]}
-    print_bucket(await api.call_by_name("RemoveBucketAlias", body))
+    show_bucket(context, await api.call(ops.RemoveBucketAlias(body)))
 
 
 async def allow(context: Context, api: Api) -> None:
-    await _permit(context, api, "AllowBucketKey")
+    await _permit(context, api, ops.AllowBucketKey)
 
 
 async def deny(context: Context, api: Api) -> None:
-    await _permit(context, api, "DenyBucketKey")
+    await _permit(context, api, ops.DenyBucketKey)
 
 
-async def _permit(context: Context, api: Api, operation: str) -> None:
+async def _permit(
+    context: Context,
+    api: Api,
+    operation: Operation[BucketKeyPermChangeRequest, GetBucketInfoResponse],
+) -> None:
     values = context.values
-    bucket = await api.untyped_find_bucket(values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     key = await find_key(api, values["key"])
-    body: dict[str, Any] = {
+    body: BucketKeyPermChangeRequest = {
         "bucketId": bucket["id"],
         "accessKeyId": key["accessKeyId"],
-        "permissions": {name: values[name] for name in ("read", "write", "owner")},
+        "permissions": {"read": values["read"], "write": values["write"], "owner": values["owner"]},
     }
     if values.get("keep_versions"):
         if not values["write"] or values["owner"]:
             raise CommandFailed("--keep-versions needs --write, and can't limit an owner.")
         body["permissions"]["permanentDelete"] = False
-    bucket = await api.call_by_name(operation, body)
-    print_bucket(bucket)
+    bucket = await api.call(operation(body))
+    show_bucket(context, bucket)
     presets = bucket.get("presetKeys", [])
     if any(preset["accessKeyId"] == key["accessKeyId"] for preset in presets):
         print(
@@ -396,24 +449,25 @@ async def _permit(context: Context, api: Api, operation: str) -> None:
 
 async def website(context: Context, api: Api) -> None:
     values = context.values
-    body: dict[str, Any] = {}
+    body: UpdateBucketRequestBody = {}
     if values["cache_seconds"] is not None:
         seconds = _limit(values["cache_seconds"], _seconds, "Invalid cache time: ")
         body["websiteCacheSeconds"] = seconds or 0
     others = any(values[name] for name in ("allow", "index_document", "error_document"))
     if values["allow"] == values["deny"] and (others or not body):
         raise CommandFailed("You must specify exactly one flag, either --allow or --deny")
-    bucket = await api.untyped_find_bucket(values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     if values["deny"]:
         body["websiteAccess"] = {"enabled": False}
     elif values["allow"]:
-        before = bucket.get("websiteConfig") or {}
+        site = bucket.get("websiteConfig")
+        before = site.get("errorDocument") if site else None
         body["websiteAccess"] = {
             "enabled": True,
             "indexDocument": values["index_document"] or "index.html",
-            "errorDocument": values["error_document"] or before.get("errorDocument"),
+            "errorDocument": values["error_document"] or before,
         }
-    print_bucket(await api.call_by_name("UpdateBucket", {"id": bucket["id"], "body": body}))
+    show_bucket(context, await api.call(ops.UpdateBucket({"id": bucket["id"], "body": body})))
 
 
 def _seconds(text: str) -> int:
@@ -433,14 +487,14 @@ async def set_quotas(context: Context, api: Api) -> None:
             "You must specify either --max-size or --max-objects (or both) for this command to do"
             " something."
         )
-    quotas: dict[str, int | None] = {}
+    quotas: ApiBucketQuotas = {}
     if values["max_size"] is not None:
         quotas["maxSize"] = _limit(values["max_size"], parse_size, "Invalid size specified: ")
     if values["max_objects"] is not None:
         quotas["maxObjects"] = _limit(values["max_objects"], parse_count, "Invalid number: ")
-    bucket = await api.untyped_find_bucket(values["bucket"])
-    body = {"id": bucket["id"], "body": {"quotas": {**bucket["quotas"], **quotas}}}
-    print_bucket(await api.call_by_name("UpdateBucket", body))
+    bucket = await api.find_bucket(values["bucket"])
+    body: UpdateBucketRequestBody = {"quotas": bucket["quotas"] | quotas}
+    show_bucket(context, await api.call(ops.UpdateBucket({"id": bucket["id"], "body": body})))
 
 
 def _limit(text: str, parse: Callable[[str], int], prefix: str) -> int | None:
@@ -456,25 +510,28 @@ async def encryption(context: Context, api: Api) -> None:
     if (values["bucket"] is not None) == bool(values["new_buckets"]):
         raise CommandFailed("specify either a bucket or --new-buckets")
     changes = values["enable"] or values["disable"]
-    wanted = {"enabled": bool(values["enable"])}
+    wanted: NewBucketEncryption = {"enabled": bool(values["enable"])}
     if values["new_buckets"]:
         if changes:
-            await api.call_by_name("SetNewBucketEncryption", wanted)
-        enabled = (await api.call_by_name("GetNewBucketEncryption"))["enabled"]
-        print(f"Default encryption of new buckets: {'enabled' if enabled else 'disabled'}")
+            await api.call(ops.SetNewBucketEncryption(wanted))
+        default = await api.call(ops.GetNewBucketEncryption())
+        context.json.show(default)
+        print(
+            f"Default encryption of new buckets: {'enabled' if default['enabled'] else 'disabled'}"
+        )
     else:
-        bucket = await api.untyped_find_bucket(values["bucket"])
+        bucket = await api.find_bucket(values["bucket"])
         if changes:
-            bucket = await api.call_by_name(
-                "SetBucketEncryption", {"bucketId": bucket["id"], **wanted}
-            )
+            bucket = await api.call(ops.SetBucketEncryption({"bucketId": bucket["id"], **wanted}))
+        context.json.show(bucket)
         print(f"Default encryption: {'enabled' if bucket.get('encryption') else 'disabled'}")
     if changes:
         print(f"Existing {'buckets' if values['new_buckets'] else 'objects'} are not changed.")
     if values["enable"]:
-        print(
+        warn(
+            context,
             "Encrypted objects are lost if the cluster key is lost. Keep a current recovery kit"
-            " (`garage-lite recovery-kit create`) or backup."
+            " (`garage-lite recovery-kit create`) or backup.",
         )
 
 
@@ -482,28 +539,32 @@ async def cleanup_uploads(context: Context, api: Api) -> None:
     invalid = "Invalid duration passed for --older-than parameter: "
     older_than_ms = parsed(parse_duration_ms, context.values["older_than"] or "1d", invalid)
 
-    async def clean(bucket: str) -> str:
-        body = {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
-        deleted = (await api.call_by_name("CleanupIncompleteUploads", body))["uploadsDeleted"]
-        return f"{short_id(bucket)}: {deleted or 'no'} uploads deleted"
+    async def clean(bucket: str) -> tuple[str, CleanupIncompleteUploadsResponse]:
+        call = ops.CleanupIncompleteUploads(
+            {"bucketId": bucket, "olderThanSecs": older_than_ms // 1000}
+        )
+        return bucket, await api.call(call)
 
     names = [(name,) for name in context.values["bucket"]]
-    buckets = [(found["id"],) async for found in map_bounded(api.untyped_find_bucket, names)]
-    async for line in map_bounded(clean, buckets):
-        print(line)
+    buckets = [(found["id"],) async for found in map_bounded(api.find_bucket, names)]
+    with context.json.rows() as rows:
+        async for bucket, result in map_bounded(clean, buckets):
+            rows.add({"bucketId": bucket, **result})
+            print(f"{short_id(bucket)}: {result['uploadsDeleted'] or 'no'} uploads deleted")
 
 
 async def inspect_object(context: Context, api: Api) -> None:
-    bucket = await api.untyped_find_bucket(context.values["bucket"])
-    body = {"bucketId": bucket["id"], "key": context.values["object"]}
-    found = await api.call_by_name("InspectObject", body)
+    bucket = await api.find_bucket(context.values["bucket"])
+    name = context.values["object"]
+    found = await api.call(ops.InspectObject({"bucketId": bucket["id"], "key": name}))
+    context.json.show(found)
     for version in found["versions"]:
         print("==== OBJECT VERSION ====")
         _print_version(found, version)
         print()
 
 
-def _print_version(found: dict[str, Any], version: dict[str, Any]) -> None:
+def _print_version(found: InspectObjectResponse, version: InspectObjectVersion) -> None:
     blocks = version.get("blocks") or []
     rows: list[Row] = [
         ("Bucket ID:", found["bucketId"]),
@@ -511,24 +572,21 @@ def _print_version(found: dict[str, Any], version: dict[str, Any]) -> None:
         ("Version ID:", version["uuid"]),
         ("Timestamp:", format_time_utc(version["timestamp"])),
     ]
-    if version.get("size") is not None:
+    if (size := version.get("size")) is not None:
         rows += [
-            ("Size:", format_both_sizes(version["size"])),
-            ("Size (exact):", str(version["size"])),
+            ("Size:", format_both_sizes(size)),
+            ("Size (exact):", str(size)),
         ]
         if blocks:
             rows.append(("Number of blocks:", str(len(blocks))))
-    if version.get("etag"):
-        rows.append(("Etag:", version["etag"]))
+    if etag := version.get("etag"):
+        rows.append(("Etag:", etag))
     rows += [
-        (f"{title}:", format_bool(version.get(field)))
-        for title, field in (
-            ("Encrypted", "encrypted"),
-            ("Uploading", "uploading"),
-            ("Aborted", "aborted"),
-            ("Delete marker", "deleteMarker"),
-            ("Inline data", "inline"),
-        )
+        ("Encrypted:", format_bool(version["encrypted"])),
+        ("Uploading:", format_bool(version["uploading"])),
+        ("Aborted:", format_bool(version["aborted"])),
+        ("Delete marker:", format_bool(version["deleteMarker"])),
+        ("Inline data:", format_bool(version["inline"])),
     ]
     if version.get("headers"):
         rows += [("",), *((name, value) for name, value in version["headers"])]

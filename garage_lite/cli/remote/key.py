@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import shlex
 import sys
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
 from garage_lite.cli.shell.tables import (
@@ -22,12 +23,25 @@ from garage_lite.cli.shell.tables import (
 from garage_lite.core.text.normalize import printable
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_duration_ms
+from garage_lite.web.admin.api import Call, Operation, ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.keys import (
+        CreateKeyRequest,
+        DeleteExpiredResponse,
+        ExpirationChange,
+        GetKeyInfoParameters,
+        GetKeyInfoResponse,
+        ImportKeyRequest,
+        UpdateKeyRequestBody,
+    )
 
 
 async def list_keys(context: Context, api: Api) -> None:
-    keys = await api.untyped_list_all("ListKeys")
+    keys = sorted(await api.list_all(ops.ListKeys), key=lambda key: key.get("created") or "")
+    context.json.show(keys)
     rows: list[Row] = [("ID", "Created", "Name", "Expiration")]
-    for key in sorted(keys, key=lambda key: key.get("created") or ""):
+    for key in keys:
         expiry = "expired" if key["expired"] else format_time(key.get("expiration"), "never")
         rows.append((key["id"], format_date(key.get("created")), key["name"], expiry))
     print_table(rows)
@@ -35,20 +49,25 @@ async def list_keys(context: Context, api: Api) -> None:
 
 async def info(context: Context, api: Api) -> None:
     values = context.values
+    if context.json.is_wanted and (values["key_id"] or values["secret_key"]):
+        raise CommandFailed("--json can't be combined with --key-id or --secret-key.")
     wanted = values["show_secret"] or values["secret_key"]
-    key = await api.call_by_name("GetKeyInfo", {"search": values["key"], "showSecretKey": wanted})
+    key = await api.call(ops.GetKeyInfo({"search": values["key"], "showSecretKey": wanted}))
     if values["key_id"]:
         print(key["accessKeyId"])
     elif values["secret_key"]:
         print(_secret(key))
     else:
-        _print_key(key)
+        _show_key(context, key)
 
 
 async def create(context: Context, api: Api) -> None:
     name = context.values["name"] or "Unnamed key"
-    body = {"name": name, **_account(context), **expiry(context)}
-    _print_key(await api.call_by_name("CreateKey", body))
+    body: CreateKeyRequest = {"name": name}
+    add_expiry(context, body)
+    if context.values["account"] is not None:
+        body["account"] = context.values["account"]
+    _show_key(context, await api.call(ops.CreateKey(body)))
 
 
 async def rename(context: Context, api: Api) -> None:
@@ -56,7 +75,9 @@ async def rename(context: Context, api: Api) -> None:
 
 
 async def set_expiry(context: Context, api: Api) -> None:
-    await _update(context, api, changed_expiry(context))
+    body: UpdateKeyRequestBody = {}
+    add_changed_expiry(context, body)
+    await _update(context, api, body)
 
 
 async def allow(context: Context, api: Api) -> None:
@@ -72,35 +93,46 @@ async def delete(context: Context, api: Api) -> None:
     if not context.values["yes"]:
         print(f"About to delete key {identifier}...")
         raise CommandFailed("Add --yes flag to really perform this operation")
-    await api.call_by_name("DeleteKey", {"id": identifier})
+    await api.call(ops.DeleteKey({"id": identifier}))
     print(f"Access key {identifier} has been deleted.")
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    keys = await api.untyped_list_all("ListKeys")
-    await delete_all_expired(context, api, keys, "Key", "access key", "access keys")
+    keys = await api.list_all(ops.ListKeys)
+    await delete_all_expired(
+        context,
+        api,
+        [{"id": key["id"], "name": key["name"]} for key in keys if key["expired"]],
+        ops.DeleteExpiredKeys,
+        lambda key_id: ops.DeleteKey({"id": key_id}),
+        ("access key", "access keys"),
+    )
 
 
 async def delete_all_expired(
-    context: Context, api: Api, rows: list[Any], kind: str, noun: str, plural: str
+    context: Context,
+    api: Api,
+    expired: DeleteExpiredResponse,
+    delete_all: Operation[None, DeleteExpiredResponse],
+    delete_one: Callable[[str], Call[None]],
+    nouns: tuple[str, str],
 ) -> None:
-    """Delete the expired ones among the listed keys or tokens, if --yes was given.
-
-    `kind` is what the names of the operations call them.
-    """
-    expired = [row for row in rows if row["expired"]]
+    """Delete the expired keys or tokens if --yes was given, and show them. `nouns` is the singular
+    and the plural."""
+    noun, plural = nouns
     context.require_yes(
         f"This would delete {len(expired)} {plural}, add the --yes flag to proceed."
     )
     try:
-        expired = await api.call_by_name(f"DeleteExpired{kind}s") if expired else []
+        expired = await api.call(delete_all()) if expired else []
         is_deleted = True
     except UnknownOperation:  # An earlier release deletes one at a time.
         is_deleted = False
     for row in expired:
         print(f"Deleting {noun} `{printable(row['name'])}` ({row['id']})")
         if not is_deleted:
-            await api.call_by_name(f"Delete{kind}", {"id": row["id"]})
+            await api.call(delete_one(row["id"]))
+    context.json.show(expired)
     print(f"{len(expired)} {plural} have been deleted.")
 
 
@@ -111,10 +143,15 @@ async def import_key(context: Context, api: Api) -> None:
         "If you want to create a new key, use `garage-lite key create` instead. Add the --yes "
         "flag if you really want to import a key."
     )
-    key = {"accessKeyId": values["key_id"], "secretAccessKey": values["secret_key"]}
-    key |= _account(context)
-    imported = await api.call_by_name("ImportKey", {**key, "name": values["n"] or "Imported key"})
-    _print_key(imported)
+    key: ImportKeyRequest = {
+        "accessKeyId": values["key_id"],
+        "secretAccessKey": values["secret_key"],
+        "name": values["n"] or "Imported key",
+    }
+    if values["account"] is not None:
+        key["account"] = values["account"]
+    imported = await api.call(ops.ImportKey(key))
+    _show_key(context, imported)
     if "warning" in imported:
         print(f"Warning: {printable(imported['warning'])}", file=sys.stderr)
 
@@ -122,17 +159,19 @@ async def import_key(context: Context, api: Api) -> None:
 async def export_environment(context: Context, api: Api) -> None:
     """Print a key as variable assignments that a shell can source."""
     prefix = "AWS_" if context.values["prefix"] is None else context.values["prefix"]
-    found = {"search": context.values["key"], "showSecretKey": True}
-    key = await api.call_by_name("GetKeyInfo", found)
-    lines = [
-        f"{prefix}ACCESS_KEY_ID={key['accessKeyId']}",
-        f"{prefix}SECRET_ACCESS_KEY={shlex.quote(_secret(key))}",
+    found: GetKeyInfoParameters = {"search": context.values["key"], "showSecretKey": True}
+    key = await api.call(ops.GetKeyInfo(found))
+    where = (await api.on_node(ops.GetNodeInfo()))["connectionParameters"]
+    variables: list[tuple[str, str, Callable[[str], str]]] = [
+        ("ACCESS_KEY_ID", key["accessKeyId"], str),
+        ("SECRET_ACCESS_KEY", _secret(key), shlex.quote),
+        ("DEFAULT_REGION", where["region"], _quoted),
     ]
-    where = (await api.untyped_on_node("GetNodeInfo"))["connectionParameters"]
-    lines.append(f"{prefix}DEFAULT_REGION={_quoted(where['region'])}")
-    if where.get("s3Endpoint") is not None:
-        lines.append(f"{prefix}ENDPOINT_URL={_quoted(where['s3Endpoint'])}")
-    print("\n".join(lines))
+    if (endpoint := where.get("s3Endpoint")) is not None:
+        variables.append(("ENDPOINT_URL", endpoint, _quoted))
+    context.json.show({prefix + name: value for name, value, _ in variables})
+    for name, value, quote in variables:
+        print(f"{prefix}{name}={quote(value)}")
 
 
 def _quoted(text: str) -> str:
@@ -140,53 +179,48 @@ def _quoted(text: str) -> str:
     return "'" + text.replace("'", "'\\''") + "'"
 
 
-async def find_key(api: Api, pattern: str) -> dict[str, Any]:
+async def find_key(api: Api, pattern: str) -> GetKeyInfoResponse:
     """Look up a key by id, name or prefix, without its secret."""
-    key: dict[str, Any] = await api.call_by_name(
-        "GetKeyInfo", {"search": pattern, "showSecretKey": False}
-    )
-    return key
+    return await api.call(ops.GetKeyInfo({"search": pattern, "showSecretKey": False}))
 
 
-async def _update(context: Context, api: Api, body: dict[str, Any]) -> None:
+async def _update(context: Context, api: Api, body: UpdateKeyRequestBody) -> None:
     key = await find_key(api, context.values["key"])
-    _print_key(await api.call_by_name("UpdateKey", {"id": key["accessKeyId"], "body": body}))
+    _show_key(context, await api.call(ops.UpdateKey({"id": key["accessKeyId"], "body": body})))
 
 
-def changed_expiry(context: Context) -> dict[str, Any]:
-    """Return the request field for --expires-in or --never-expires, if one was given."""
-    body = expiry(context)
-    if body and context.values["never_expires"]:
-        raise CommandFailed("Please give either --expires-in or --never-expires")
-    return {"neverExpires": True} if context.values["never_expires"] else body
+def add_changed_expiry(context: Context, body: ExpirationChange) -> None:
+    """Add the request field for --expires-in or --never-expires, if one was given."""
+    add_expiry(context, body)
+    if context.values["never_expires"]:
+        if "expiration" in body:
+            raise CommandFailed("Please give either --expires-in or --never-expires")
+        body["neverExpires"] = True
 
 
-def expiry(context: Context) -> dict[str, Any]:
-    """Return the request field for --expires-in, or an empty dict if the option was not given."""
+def add_expiry(context: Context, body: ExpirationChange) -> None:
+    """Add the request field for --expires-in, if the option was given."""
     text = context.values["expires_in"]
     if text is None:
-        return {}
+        return
     try:
         milliseconds = parse_duration_ms(text)
         end = SystemClock().now_us() / 1e6 + milliseconds / 1e3
         # Not `fromtimestamp`, which stops in 2038 where time_t has 32 bits.
         moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=end)
-        return {"expiration": moment.isoformat(timespec="milliseconds")}
+        body["expiration"] = moment.isoformat(timespec="milliseconds")
     except (ValueError, OverflowError, OSError) as error:
         raise CommandFailed(f"Invalid duration passed for --expires-in parameter: {error}") from (
             error
         )
 
 
-def _account(context: Context) -> dict[str, Any]:
-    return {} if context.values["account"] is None else {"account": context.values["account"]}
-
-
-def _secret(key: dict[str, Any]) -> str:
+def _secret(key: GetKeyInfoResponse) -> str:
     return key.get("secretAccessKey") or "(redacted)"
 
 
-def _print_key(key: dict[str, Any]) -> None:
+def _show_key(context: Context, key: GetKeyInfoResponse) -> None:
+    context.json.show(key)
     print("==== ACCESS KEY INFORMATION ====")
     rows: list[Row] = [
         ("Key ID:", key["accessKeyId"]),

@@ -2,14 +2,31 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
-from garage_lite.cli.remote.bucket import lock_rows, max_retention_text, print_bucket
+from garage_lite.cli.remote.bucket import (
+    default_retention,
+    lock_rows,
+    max_retention_text,
+    print_bucket,
+    show_bucket,
+)
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.tables import print_table
 from garage_lite.core.model.object_lock.configuration import days_of_years
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        AllowBucketKeyPrefixRequest,
+        CreateVaultRequest,
+        RemoveBucketKeyPresetRequest,
+        SetBucketMaxRetentionRequest,
+        SetBucketObjectLockRequest,
+    )
+    from garage_lite.web.admin.api.buckets import DefaultRetention, GetBucketInfoResponse
 
 _COMPLIANCE_WARNING: Final = (
     "Compliance mode can't be undone: until a version's retention ends, nobody can delete it or"
@@ -25,18 +42,22 @@ async def object_lock(context: Context, api: Api) -> None:
         raise CommandFailed(
             "--no-default-retention can't be combined with --days, --years or --mode."
         )
-    bucket = await api.untyped_find_bucket(values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     if values["enable"] or period or mode or remove:
         if "objectLock" not in bucket and not values["enable"]:
             raise CommandFailed(
                 "Object Lock is not enabled for this bucket. Add --enable to enable it together"
                 " with versioning. Neither can be turned off again."
             )
-        body = {"bucketId": bucket["id"], "removeDefaultRetention": remove}
+        body: SetBucketObjectLockRequest = {
+            "bucketId": bucket["id"],
+            "removeDefaultRetention": remove,
+        }
         if period or mode:
-            body["defaultRetention"] = _retention(bucket, mode, period)
-            _confirm(values, body["defaultRetention"]["mode"])
-        bucket = await api.call_by_name("SetBucketObjectLock", body)
+            body["defaultRetention"] = retention = _retention(bucket, mode, period)
+            _confirm(values, retention["mode"])
+        bucket = await api.call(ops.SetBucketObjectLock(body))
+    context.json.show(bucket)
     state = "enabled" if "objectLock" in bucket else "disabled"
     print_table([("Object Lock:", state), *lock_rows(bucket)])
 
@@ -46,11 +67,16 @@ async def max_retention(context: Context, api: Api) -> None:
     period, remove = _period(values), values["remove"]
     if remove and period:
         raise CommandFailed("--remove can't be combined with --days or --years.")
-    bucket = await api.untyped_find_bucket(values["bucket"])
+    bucket = await api.find_bucket(values["bucket"])
     if period or remove:
         days = days_of_years(period["years"]) if "years" in period else period.get("days")
-        body = {"bucketId": bucket["id"], "days": days, "remove": remove}
-        bucket = await api.call_by_name("SetBucketMaxRetention", body)
+        body: SetBucketMaxRetentionRequest = {
+            "bucketId": bucket["id"],
+            "days": days,
+            "remove": remove,
+        }
+        bucket = await api.call(ops.SetBucketMaxRetention(body))
+    context.json.show(bucket)
     print_table([("Maximum retention:", max_retention_text(bucket))])
 
 
@@ -61,25 +87,32 @@ def _period(values: Values) -> dict[str, int]:
     return period
 
 
-def _retention(bucket: dict[str, Any], mode: str | None, period: dict[str, int]) -> dict[str, Any]:
+def _retention(
+    bucket: GetBucketInfoResponse, mode: str | None, period: dict[str, int]
+) -> DefaultRetention:
     """Complete the options with the bucket's current default retention."""
-    before = dict(bucket.get("objectLock", {}).get("defaultRetention") or {})
-    mode_before = before.pop("mode", "GOVERNANCE")
-    if not (period or before):
+    before = default_retention(bucket)
+    mode = mode or (before["mode"] if before else "GOVERNANCE")
+    if "days" in period:
+        return {"mode": mode, "days": period["days"]}
+    if "years" in period:
+        return {"mode": mode, "years": period["years"]}
+    if not before:
         raise CommandFailed("--mode needs a period: add --days or --years.")
-    return {"mode": mode or mode_before, **(period or before)}
+    return {**before, "mode": mode}
 
 
 async def vault(context: Context, api: Api) -> None:
     values = context.values
-    body = {"globalAlias": values["bucket"], "mode": _mode(values)}
+    body: CreateVaultRequest = {"globalAlias": values["bucket"], "mode": _mode(values)}
     if values["days"] is not None:
         body["days"] = _count(values, "days")
     if values["key"] is not None:
         body["accessKeyId"] = (await find_key(api, values["key"]))["accessKeyId"]
     _confirm(values, body["mode"])
-    made = await api.call_by_name("CreateVault", body)
-    print_bucket(made["bucket"])
+    made = await api.call(ops.CreateVault(body))
+    context.json.show(made)
+    print_bucket(context, made["bucket"])
     key = made["key"]
     secret = key.get("secretAccessKey")
     print("\n==== KEY FOR THE BACKUP PROGRAM ====")
@@ -98,22 +131,30 @@ async def allow_prefix(context: Context, api: Api) -> None:
     values = context.values
     if not (values["read"] or values["write"]):
         raise CommandFailed("Give --read for read-only access, or --write to read and write.")
-    body = await _target(api, values) | {"write": values["write"]}
-    print_bucket(await api.call_by_name("AllowBucketKeyPrefix", body))
+    bucket_id, key_id = await _target(api, values)
+    body: AllowBucketKeyPrefixRequest = {
+        "bucketId": bucket_id,
+        "accessKeyId": key_id,
+        "prefix": values["prefix"],
+        "write": values["write"],
+    }
+    show_bucket(context, await api.call(ops.AllowBucketKeyPrefix(body)))
 
 
 async def remove_preset(context: Context, api: Api) -> None:
-    print_bucket(
-        await api.call_by_name("RemoveBucketKeyPreset", await _target(api, context.values))
-    )
+    bucket_id, key_id = await _target(api, context.values)
+    body: RemoveBucketKeyPresetRequest = {
+        "bucketId": bucket_id,
+        "accessKeyId": key_id,
+        "prefix": context.values["prefix"],
+    }
+    show_bucket(context, await api.call(ops.RemoveBucketKeyPreset(body)))
 
 
-async def _target(api: Api, values: Values) -> dict[str, Any]:
-    bucket, key = (
-        await api.untyped_find_bucket(values["bucket"]),
-        await find_key(api, values["key"]),
-    )
-    return {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"], "prefix": values["prefix"]}
+async def _target(api: Api, values: Values) -> tuple[str, str]:
+    """Return the ids of the bucket and the key."""
+    bucket = await api.find_bucket(values["bucket"])
+    return bucket["id"], (await find_key(api, values["key"]))["accessKeyId"]
 
 
 def _count(values: Values, unit: str) -> int:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.access import switch_setting
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -12,27 +10,38 @@ from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        BucketVersionUsage,
+        EmptyBucketRequest,
+        EmptyBucketResponse,
+        GetBucketVersionUsageParameters,
+    )
 
 _EXAMPLES_MAX: Final = 10
+_USAGE_SUMS: Final = ("currentObjects", "oldVersions", "oldBytes", "deleteMarkers")
+_EMPTYING_SUMS: Final = ("versions", "bytes", "deleteMarkers", "uploads", "kept", "keptBytes")
 
 
 async def versioning(context: Context, api: Api) -> None:
-    bucket = await switch_setting(context, api, "SetBucketVersioning", off="suspend")
+    bucket = await switch_setting(context, api, ops.SetBucketVersioning, off="suspend")
     is_change = context.values["enable"] or context.values["suspend"]
     rows = [("Versioning:", bucket.get("versioning", "off").lower())]
+    total = None
     if "versioning" in bucket and not is_change:
-        total, _ = await _add_up(
-            api, "GetBucketVersionUsage", bucket, lambda now: f"{now['oldVersions']} old versions"
-        )
+        total = await _usage(api, bucket["id"])
         rows += [
             ("Old versions:", f"{total['oldVersions']} ({format_size(total['oldBytes'])})"),
             ("Delete markers:", str(total["deleteMarkers"])),
         ]
+    context.json.show({"bucket": bucket, "usage": total})
     print_table(rows)
 
 
 async def empty(context: Context, api: Api) -> None:
-    bucket = await api.untyped_find_bucket(context.values["bucket"])
+    bucket = await api.find_bucket(context.values["bucket"])
     if not context.values["yes"]:
         name = ", ".join(bucket["globalAliases"]) or bucket["id"]
         size = format_size(bucket["bytes"] + bucket["unfinishedMultipartUploadBytes"])
@@ -41,9 +50,8 @@ async def empty(context: Context, api: Api) -> None:
             f" bucket {name} ({size})."
         )
         raise CommandFailed("Nothing was deleted. Add --yes to confirm.")
-    total, last = await _add_up(
-        api, "EmptyBucket", bucket, lambda now: f"{now['versions']} versions deleted"
-    )
+    total = await _delete_all(api, bucket["id"])
+    context.json.show(total)
     print_table(
         [
             ("Deleted versions:", f"{total['versions']} ({format_size(total['bytes'])})"),
@@ -52,32 +60,45 @@ async def empty(context: Context, api: Api) -> None:
             ("Kept versions:", f"{total['kept']} ({format_size(total['keptBytes'])})"),
         ]
     )
-    for kept in last["keptExamples"]:
+    for kept in total["keptExamples"]:
         print(printable(f"{kept['key']} ({kept['versionId']}): {kept['reason']}"))
     if total["kept"]:
         raise CommandFailed("The bucket is not empty, because locked versions can't be deleted.")
-    if not last["empty"]:
+    if not total["empty"]:
         raise CommandFailed(
             "The bucket is not empty, because it was written to meanwhile."
             " Stop the applications that use it and run the command again."
         )
 
 
-async def _add_up(
-    api: Api, operation: str, bucket: dict[str, Any], progress: Callable[[Counter[str]], str]
-) -> tuple[Counter[str], dict[str, Any]]:
-    """Repeat an operation to the end of the bucket. Return the sums of its numbers, and the last
-    response with the first examples of all responses."""
-    total: Counter[str] = Counter()
-    examples: list[Any] = []
-    line, after = ProgressLine(), None
+async def _usage(api: Api, bucket_id: str) -> BucketVersionUsage:
+    """Return the sums of the responses for the whole bucket."""
+    request: GetBucketVersionUsageParameters = {"bucketId": bucket_id}
+    total, line = await api.call(ops.GetBucketVersionUsage(request)), ProgressLine()
     try:
-        while True:
-            part = await api.call_by_name(operation, {"bucketId": bucket["id"], "after": after})
-            total.update({name: value for name, value in part.items() if type(value) is int})
-            examples = [*examples, *part.get("keptExamples", ())][:_EXAMPLES_MAX]
-            if (after := part["next"]) is None:
-                return total, part | {"keptExamples": examples}
-            line.show(progress(total))
+        while (after := total["next"]) is not None:
+            line.show(f"{total['oldVersions']} old versions")
+            part = await api.call(ops.GetBucketVersionUsage({**request, "after": after}))
+            for name in _USAGE_SUMS:
+                part[name] += total[name]
+            total = part
     finally:
         line.clear()
+    return total
+
+
+async def _delete_all(api: Api, bucket_id: str) -> EmptyBucketResponse:
+    """Return the last response, with the sums and the first examples of all responses."""
+    request: EmptyBucketRequest = {"bucketId": bucket_id}
+    total, line = await api.call(ops.EmptyBucket(request)), ProgressLine()
+    try:
+        while (after := total["next"]) is not None:
+            line.show(f"{total['versions']} versions deleted")
+            part = await api.call(ops.EmptyBucket({**request, "after": after}))
+            for name in _EMPTYING_SUMS:
+                part[name] += total[name]
+            part["keptExamples"] = (total["keptExamples"] + part["keptExamples"])[:_EXAMPLES_MAX]
+            total = part
+    finally:
+        line.clear()
+    return total

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, timezone
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.text.normalize import printable
 from garage_lite.system import offset_ms
 from garage_lite.units import format_size
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm
 
 Row = Sequence[str]
 
@@ -100,7 +103,7 @@ def age(seconds: float, suffix: str = " ago") -> str:
     return "now"
 
 
-def format_permissions(permissions: dict[str, Any]) -> str:
+def format_permissions(permissions: ApiBucketKeyPerm) -> str:
     """Format the read, write and owner permissions as `RWO`, with a space for each missing one.
     `w` is writing without deleting versions permanently."""
     write = "W" if permissions.get("permanentDelete", True) else "w"

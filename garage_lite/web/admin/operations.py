@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.web.admin.api import Call, Response
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
@@ -44,6 +45,12 @@ async def call(context: AdminContext, name: str, parameters: Any) -> Any:
     return await call_authorized(context, name, parameters, allow)
 
 
+async def perform(context: AdminContext, prepared: Call[Response]) -> Response:
+    """Like `call`, with types, as in `perform(context, ops.CreateKey({"name": name}))`."""
+    response: Response = await call(context, prepared.name, prepared.request)
+    return response
+
+
 async def call_authorized(
     context: AdminContext, name: str, parameters: Any, authorize: Authorize
 ) -> Any:
@@ -57,7 +64,7 @@ async def call_authorized(
     return await _run(context, wanted, parameters, authorize, "the request")
 
 
-def _request(wanted: AdminOperation, parameters: Any, what: str) -> Any:
+def validated_request(wanted: AdminOperation, parameters: Any, what: str = "the request") -> Any:
     """Return the validated request. Raises AdminError."""
     kind = wanted.signature.request_type()
     if kind is None and parameters in (None, {}):
@@ -73,7 +80,7 @@ async def _run(
     context: AdminContext, wanted: AdminOperation, parameters: Any, authorize: Authorize, what: str
 ) -> Any:
     if wanted.untyped_query is None:
-        arguments = [_request(wanted, parameters, what)]
+        arguments = [validated_request(wanted, parameters, what)]
     else:
         if wanted.body is Body.LIST:
             parameters = {"nodes": parameters}

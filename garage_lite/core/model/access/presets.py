@@ -7,8 +7,8 @@ and order. The functions are pure, and expect a policy that has already been val
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
-from typing import Any, Final
+from collections.abc import Callable, Collection, Set
+from typing import Any, Final, Literal
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KEY_BYTES_MAX
@@ -25,7 +25,8 @@ from garage_lite.core.model.access.settings import compiled, policy_of
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.compatibility import ANONYMOUS_POLICY
 
-_KINDS: Final = {
+AccessKind = Literal["read", "list", "write", "read-settings", "change-settings"]
+_KINDS: Final[dict[AccessKind, Set[str]]] = {
     "read": ON_OBJECTS - WRITES,
     "list": LISTINGS,
     "write": ON_OBJECTS & WRITES,
@@ -71,7 +72,7 @@ def grants_of(bucket: Bucket) -> list[Grant]:
     return [grant for own in policy.presets.values() for grant in own.grants] if policy else []
 
 
-def other_access(bucket: Bucket) -> dict[str, list[str]]:
+def other_access(bucket: Bucket) -> dict[str, list[AccessKind]]:
     """Return, by access key, the kinds of access that the policy gives it apart from presets.
 
     Resources, conditions and Deny statements can narrow them.

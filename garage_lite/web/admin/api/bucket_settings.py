@@ -83,7 +83,7 @@ class SetBucketMaxRetentionRequest(TypedDict):
 
     bucketId: str
     """Bucket ID"""
-    days: NotRequired[int | None]
+    days: NotRequired[Count | None]
     """New maximum in days"""
     remove: NotRequired[bool | None]
     """Remove the maximum"""
@@ -156,7 +156,7 @@ class GetBucketVersionUsageParameters(TypedDict):
 
     bucketId: str
     """The bucket's id"""
-    after: NotRequired[str]
+    after: NotRequired[str | None]
     """The value of `next` in the previous response"""
 
 
@@ -171,7 +171,7 @@ class BucketVersionUsage(TypedDict):
     """Their total size"""
     deleteMarkers: Count
     """Delete markers"""
-    next: NotRequired[str | None]
+    next: str | None
     """The value of `after` for the next request, or null at the end of the bucket"""
 
 
@@ -212,7 +212,7 @@ class EmptyBucketResponse(TypedDict):
     """Their total size"""
     keptExamples: list[KeptVersion]
     """Up to 10 of the locked versions"""
-    next: NotRequired[str | None]
+    next: str | None
     """The value of `after` for the next request, or null at the end of the bucket"""
     empty: bool
     """Whether the end was reached and no version, marker or upload remains"""

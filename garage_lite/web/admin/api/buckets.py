@@ -2,11 +2,11 @@
 
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import Count, DateTime, Schema
+from garage_lite.web.admin.api.common import UNCHECKED, Count, DateTime, Schema
 
 
 class ListBucketsParameters(TypedDict, total=False):
-    """The query of ListBuckets."""
+    """The query of ListBuckets and ListBucketsInfo."""
 
     offset: str
     """ID of the first item to return"""
@@ -38,15 +38,6 @@ class ListBucketsResponseItem(TypedDict):
 
 ListBucketsResponse = list[ListBucketsResponseItem]
 """The response of ListBuckets."""
-
-
-class ListBucketsInfoParameters(TypedDict, total=False):
-    """The query of ListBucketsInfo."""
-
-    offset: str
-    """ID of the first item to return"""
-    limit: Count
-    """Maximum number of items to return. By default, all are returned."""
 
 
 class WebsiteCondition(TypedDict, total=False):
@@ -121,6 +112,15 @@ class CorsRule(TypedDict):
     """How long a browser may cache the preflight response, in seconds"""
 
 
+class LifecycleTag(TypedDict):
+    """Garage Lite: a tag that an object must have."""
+
+    Key: str
+    """Tag key"""
+    Value: str
+    """Tag value"""
+
+
 class LifecycleFilter(TypedDict, total=False):
     """The objects to which a lifecycle rule applies."""
 
@@ -132,6 +132,8 @@ class LifecycleFilter(TypedDict, total=False):
     """Match objects larger than this many bytes"""
     ObjectSizeLessThan: Count | None
     """Match objects smaller than this many bytes"""
+    Tag: list[LifecycleTag] | None
+    """Garage Lite: match objects that have all these tags"""
 
 
 class LifecycleExpiration(TypedDict, total=False):
@@ -192,9 +194,8 @@ class PublicAccess(TypedDict):
     """Object keys that anyone may write or delete. Absent if there are none"""
 
 
-class GetBucketInfoResponseShareLinks(TypedDict, total=False):
-    """Garage Lite: the share links that are neither expired nor revoked. Absent if there are
-    none."""
+class GetBucketInfoResponseShareLinks(TypedDict):
+    """Garage Lite: the share links that are neither expired nor revoked."""
 
     count: int
     """Number of links"""
@@ -241,7 +242,7 @@ class ApiBucketQuotas(TypedDict, total=False):
 class DefaultRetention(TypedDict):
     """Garage Lite: the retention of new versions. It has either days or years."""
 
-    mode: Literal["GOVERNANCE", "COMPLIANCE"]
+    mode: Annotated[str, Schema(enum=["GOVERNANCE", "COMPLIANCE"])]
     """Retention mode. COMPLIANCE cannot be undone for the versions that it locks."""
     days: NotRequired[Annotated[Count, Schema(minimum=1)] | None]
     """Period in days"""
@@ -256,20 +257,25 @@ class ObjectLock(TypedDict):
     """Default retention, if any"""
 
 
-class PresetKey(TypedDict):
+class PresetAccess(TypedDict):
+    """Garage Lite: what a preset allows, and where."""
+
+    access: Literal["read", "read-write", "vault"]
+    """Kind of access"""
+    permanentDelete: NotRequired[bool]
+    """Garage Lite: present, and false, if writing does not include deleting versions
+    permanently."""
+    prefix: str | None
+    """The prefix, followed by * unless it ends in a slash; null for a vault"""
+
+
+class PresetKey(PresetAccess):
     """Garage Lite: the access that a preset gives a key."""
 
     accessKeyId: str
     """Access key ID"""
     name: str
     """Name of the key"""
-    access: Literal["read", "read-write", "vault"]
-    """Kind of access"""
-    prefix: str | None
-    """The prefix, followed by * unless it ends in a slash; null for a vault"""
-    permanentDelete: NotRequired[bool]
-    """Garage Lite: present, and false, if writing does not include deleting versions
-    permanently."""
 
 
 class PolicyKey(TypedDict):
@@ -293,8 +299,8 @@ class FormerVaultPeriod(TypedDict):
 
 
 class GetBucketInfoResponseWebsiteConflictsInner(TypedDict):
-    """An entry of the list: garage Lite: the host names that lead to this website but belong to
-    another bucket or to a node. Absent if there are none."""
+    """Garage Lite: a host name that leads to this website but belongs to another bucket or to a
+    node."""
 
     host: str
     """The host name"""
@@ -331,7 +337,90 @@ class GetBucketInfoResponseAccountQuota(TypedDict):
     """The total bytes of all buckets under this quota."""
 
 
-class GetBucketInfoResponse(TypedDict):
+class BucketSettings(TypedDict):
+    """The settings that come from the table in core/store/bucket_settings.py."""
+
+    encryption: NotRequired[str]
+    """Garage Lite: `AES256` if new objects are encrypted by default (SSE-S3); otherwise absent"""
+    websiteConfig: NotRequired[GetBucketInfoWebsiteResponse | None]
+    """Website configuration"""
+    websiteCacheSeconds: NotRequired[Annotated[Count, Schema(maximum=86400)]]
+    """How long a cluster node may answer website requests from its cache, for missing keys and for
+    objects whose Cache-Control gives no lifetime. 0 removes the setting. A Garage Lite
+    extension."""
+    quotas: ApiBucketQuotas
+    """Bucket quotas"""
+    corsRules: NotRequired[list[CorsRule] | None]
+    """CORS rules"""
+    lifecycleRules: NotRequired[list[LifecycleRule] | None]
+    """Lifecycle rules"""
+    publicAccessBlock: NotRequired[list[str]]
+    """Garage Lite: the settings of the public access block that are on"""
+    objectOwnership: NotRequired[
+        Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
+    ]
+    """Garage Lite: the ownership controls, if set"""
+    maxRetentionDays: NotRequired[int]
+    """Garage Lite: the longest retention that access keys may set; a vault without it is limited to
+    its default retention"""
+    ignoreLeadingSlash: NotRequired[bool]
+    """Whether S3 requests ignore slashes at the start of an object key. A Garage Lite extension."""
+    anonymousPolicy: NotRequired[bool]
+    """Whether the bucket policy, apart from presets, applies only to anonymous requests. A change
+    also needs the scope SetBucketPolicy. A Garage Lite extension."""
+
+
+class BucketDetails(TypedDict, total=False):
+    """The facts that only some buckets have."""
+
+    websiteUrls: list[str]
+    """Garage Lite: the website's working addresses under the node's domain"""
+    websiteConflicts: list[GetBucketInfoResponseWebsiteConflictsInner]
+    """Garage Lite: the host names that lead to this website but belong to another bucket or to a
+    node. Absent if there are none."""
+    versioning: str
+    """Garage Lite: `Enabled` or `Suspended`; absent if versioning was never enabled"""
+    accountQuota: GetBucketInfoResponseAccountQuota
+    """Garage Lite: the quota of an account, if the bucket counts against one."""
+    publicAccess: PublicAccess
+    """Garage Lite: public access to the bucket"""
+    accounts: list[BucketAccount]
+    """Garage Lite, in GetBucketInfo only: the members with a right here."""
+    identityKeys: list[NamedKey]
+    """Garage Lite, in GetBucketInfo only: the keys whose identity policy gives them a right
+    here."""
+
+
+class BucketRoutes(TypedDict, total=False):
+    """The routes by which a bucket is public."""
+
+    publicRoutes: list[str]
+    """Garage Lite: the routes by which the bucket is public: `policy`, `network`, `acl`,
+    `objectAcls`, `website` or `shareLinks`. Absent if it is private"""
+    blockedRoutes: list[str]
+    """Garage Lite: the routes that would be open without the public access block. Absent if there
+    are none"""
+    shareLinks: GetBucketInfoResponseShareLinks
+    """Garage Lite: the share links that are neither expired nor revoked. Absent if there are
+    none"""
+
+
+class BucketProtection(TypedDict, total=False):
+    """A bucket's locks, and the keys in its policy."""
+
+    objectLock: ObjectLock
+    """Garage Lite: present if Object Lock is enabled"""
+    vault: bool
+    """Garage Lite: true if the default retention starts when a version is deleted or overwritten"""
+    formerVaultPeriods: list[FormerVaultPeriod]
+    """Garage Lite: earlier periods of the vault that are still in force"""
+    policyKeys: list[PolicyKey]
+    """Garage Lite: keys that other statements of the policy give access"""
+    presetKeys: list[PresetKey]
+    """Garage Lite: keys that get their permissions from a preset"""
+
+
+class GetBucketInfoResponse(BucketSettings, BucketDetails, BucketRoutes, BucketProtection):
     """A bucket with its settings and usage."""
 
     id: str
@@ -342,32 +431,6 @@ class GetBucketInfoResponse(TypedDict):
     """Global aliases"""
     websiteAccess: bool
     """Whether the bucket is served as a website"""
-    websiteConfig: NotRequired[GetBucketInfoWebsiteResponse | None]
-    """Website configuration"""
-    anonymousPolicy: NotRequired[bool]
-    """Whether the bucket policy, apart from presets, applies only to anonymous requests. A change
-    also needs the scope SetBucketPolicy. A Garage Lite extension."""
-    websiteCacheSeconds: NotRequired[Annotated[Count, Schema(maximum=86400)]]
-    """How long a cluster node may answer website requests from its cache, for missing keys and for
-    objects whose Cache-Control gives no lifetime. 0 removes the setting. A Garage Lite
-    extension."""
-    ignoreLeadingSlash: NotRequired[bool]
-    """Whether S3 requests ignore slashes at the start of an object key. A Garage Lite extension."""
-    corsRules: NotRequired[list[CorsRule] | None]
-    """CORS rules"""
-    lifecycleRules: NotRequired[list[LifecycleRule] | None]
-    """Lifecycle rules"""
-    publicAccess: NotRequired[PublicAccess | None]
-    """Garage Lite: public access to the bucket"""
-    publicRoutes: NotRequired[list[str] | None]
-    """Garage Lite: the routes by which the bucket is public: `policy`, `network`, `acl`,
-    `objectAcls`, `website` or `shareLinks`. Absent if it is private"""
-    blockedRoutes: NotRequired[list[str] | None]
-    """Garage Lite: the routes that would be open without the public access block. Absent if there
-    are none"""
-    shareLinks: NotRequired[GetBucketInfoResponseShareLinks | None]
-    """Garage Lite: the share links that are neither expired nor revoked. Absent if there are
-    none"""
     keys: list[GetBucketInfoKey]
     """Keys that have a permission or a local alias for the bucket"""
     objects: Count
@@ -382,43 +445,6 @@ class GetBucketInfoResponse(TypedDict):
     """Number of parts in unfinished multipart uploads"""
     unfinishedMultipartUploadBytes: Count
     """Total size of those parts in bytes"""
-    quotas: ApiBucketQuotas
-    """Bucket quotas"""
-    versioning: NotRequired[str]
-    """Garage Lite: `Enabled` or `Suspended`; absent if versioning was never enabled"""
-    encryption: NotRequired[str]
-    """Garage Lite: `AES256` if new objects are encrypted by default (SSE-S3); otherwise absent"""
-    publicAccessBlock: NotRequired[list[str]]
-    """Garage Lite: the settings of the public access block that are on"""
-    objectOwnership: NotRequired[
-        Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]
-    ]
-    """Garage Lite: the ownership controls, if set"""
-    objectLock: NotRequired[ObjectLock | None]
-    """Garage Lite: present if Object Lock is enabled"""
-    presetKeys: NotRequired[list[PresetKey] | None]
-    """Garage Lite: keys that get their permissions from a preset"""
-    policyKeys: NotRequired[list[PolicyKey] | None]
-    """Garage Lite: keys that other statements of the policy give access"""
-    vault: NotRequired[bool | None]
-    """Garage Lite: true if the default retention starts when a version is deleted or overwritten"""
-    formerVaultPeriods: NotRequired[list[FormerVaultPeriod] | None]
-    """Garage Lite: earlier periods of the vault that are still in force"""
-    maxRetentionDays: NotRequired[int | None]
-    """Garage Lite: the longest retention that access keys may set; a vault without it is limited to
-    its default retention"""
-    websiteUrls: NotRequired[list[str]]
-    """Garage Lite: the website's working addresses under the node's domain"""
-    websiteConflicts: NotRequired[list[GetBucketInfoResponseWebsiteConflictsInner]]
-    """Garage Lite: the host names that lead to this website but belong to another bucket or to a
-    node. Absent if there are none."""
-    accounts: NotRequired[list[BucketAccount]]
-    """Garage Lite, in GetBucketInfo only: the members with a right here."""
-    identityKeys: NotRequired[list[NamedKey]]
-    """Garage Lite, in GetBucketInfo only: the keys whose identity policy gives them a right
-    here."""
-    accountQuota: NotRequired[GetBucketInfoResponseAccountQuota]
-    """Garage Lite: the quota of an account, if the bucket counts against one."""
 
 
 ListBucketsInfoResponse = list[GetBucketInfoResponse]
@@ -463,8 +489,8 @@ CreateBucketResponse = GetBucketInfoResponse
 class UpdateBucketWebsiteAccess(TypedDict):
     """The website configuration to apply to a bucket."""
 
-    enabled: bool
-    """Whether the bucket is served as a website"""
+    enabled: NotRequired[bool]
+    """Whether the bucket is served as a website; false if omitted"""
     indexDocument: NotRequired[str | None]
     """Object that is served for a directory"""
     errorDocument: NotRequired[str | None]
@@ -475,6 +501,7 @@ class UpdateBucketWebsiteAccess(TypedDict):
     """Garage Lite: redirect all requests, in place of the other settings"""
 
 
+# The unchecked members go to the parsers and checks that S3 requests and imports use too.
 class UpdateBucketRequestBody(TypedDict, total=False):
     """Bucket settings to apply. Omitted settings are unchanged."""
 
@@ -482,18 +509,18 @@ class UpdateBucketRequestBody(TypedDict, total=False):
     """Website configuration"""
     quotas: ApiBucketQuotas | None
     """Replaces both quotas; an omitted quota is removed"""
-    anonymousPolicy: bool
+    anonymousPolicy: Annotated[bool, UNCHECKED]
     """Whether the bucket policy, apart from presets, applies only to anonymous requests. A change
     also needs the scope SetBucketPolicy. A Garage Lite extension."""
-    websiteCacheSeconds: Annotated[Count, Schema(maximum=86400)]
+    websiteCacheSeconds: Annotated[Count, Schema(maximum=86400), UNCHECKED]
     """How long a cluster node may answer website requests from its cache, for missing keys and for
     objects whose Cache-Control gives no lifetime. 0 removes the setting. A Garage Lite
     extension."""
-    ignoreLeadingSlash: bool
+    ignoreLeadingSlash: Annotated[bool, UNCHECKED]
     """Whether S3 requests ignore slashes at the start of an object key. A Garage Lite extension."""
-    corsRules: list[CorsRule] | None
+    corsRules: list[Annotated[CorsRule, UNCHECKED]] | None
     """Replaces all CORS rules; an empty list removes them"""
-    lifecycleRules: list[LifecycleRule] | None
+    lifecycleRules: list[Annotated[LifecycleRule, UNCHECKED]] | None
     """Replaces all lifecycle rules; an empty list removes them"""
 
 

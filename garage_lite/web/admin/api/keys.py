@@ -2,12 +2,12 @@
 
 from typing import Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm
+from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm, PresetAccess
 from garage_lite.web.admin.api.common import Count, DateTime
 
 
 class ListKeysParameters(TypedDict, total=False):
-    """The query of ListKeys."""
+    """The query of ListKeys and ListKeysInfo."""
 
     offset: str
     """ID of the first item to return"""
@@ -36,15 +36,6 @@ ListKeysResponse = list[ListKeysResponseItem]
 """The response of ListKeys."""
 
 
-class ListKeysInfoParameters(TypedDict, total=False):
-    """The query of ListKeysInfo."""
-
-    offset: str
-    """ID of the first item to return"""
-    limit: Count
-    """Maximum number of items to return. By default, all are returned."""
-
-
 class KeyPerm(TypedDict, total=False):
     """Key permissions that are not specific to a bucket."""
 
@@ -65,49 +56,64 @@ class KeyInfoBucketResponse(TypedDict):
     """The key's permissions on the bucket"""
 
 
-class KeyPreset(TypedDict):
+class BucketNames(TypedDict):
+    """A bucket's ID and a name to show for it."""
+
+    bucketId: str
+    """Bucket ID"""
+    bucketName: str
+    """A global alias of the bucket, or else the start of its ID"""
+
+
+class KeyPreset(BucketNames, PresetAccess):
     """Garage Lite: the access that a preset gives this key."""
 
-    bucketId: str
-    """Bucket ID"""
-    bucketName: str
-    """A global alias of the bucket, or else the start of its ID"""
-    access: Literal["read", "read-write", "vault"]
-    """Kind of access"""
-    prefix: str | None
-    """The prefix, followed by * unless it ends in a slash; null for a vault"""
-    permanentDelete: NotRequired[bool]
-    """Garage Lite: present, and false, if writing does not include deleting versions
-    permanently."""
 
-
-class KeyPolicyBucket(TypedDict):
+class KeyPolicyBucket(BucketNames):
     """Garage Lite: the access that a bucket's policy gives this key, apart from presets."""
 
-    bucketId: str
-    """Bucket ID"""
-    bucketName: str
-    """A global alias of the bucket, or else the start of its ID"""
     access: list[Literal["read", "list", "write", "read-settings", "change-settings"]]
     """Kinds of access; resources, conditions and Deny statements can narrow them"""
 
 
-class IdentityBucket(TypedDict):
+class IdentityBucket(BucketNames):
     """A bucket or folder in which a key has some right."""
 
-    bucketId: str
-    """ID of the bucket."""
-    bucketName: str
-    """A name of the bucket."""
     prefix: str
     """Empty for the whole bucket."""
 
 
-class GetKeyInfoResponse(TypedDict):
+class IdentityPolicy(TypedDict, total=False):
+    """The identity policy of a key or an account, if it has one."""
+
+    policy: str
+    """Garage Lite: the identity policy."""
+    unusedActions: list[str]
+    """Garage Lite: the policy's actions that have no effect here."""
+
+
+class KeyDetails(IdentityPolicy, total=False):
+    """The facts that only some keys have, or that must be asked for."""
+
+    warning: str
+    """Only from ImportKey: why the credentials are easy to guess"""
+    secretAccessKey: str | None
+    """Secret access key, if it was requested"""
+    account: str
+    """Garage Lite: the account whose rights the key has."""
+    disabled: bool
+    """Garage Lite: its account is disabled."""
+    identityBuckets: list[IdentityBucket]
+    """Garage Lite: where its account or identity policy gives it a right."""
+    presets: list[KeyPreset]
+    """Garage Lite: what presets let this key do"""
+    policyBuckets: list[KeyPolicyBucket]
+    """Garage Lite: what other statements of bucket policies let this key do"""
+
+
+class GetKeyInfoResponse(KeyDetails):
     """An access key and its permissions."""
 
-    warning: NotRequired[str]
-    """Only from ImportKey: why the credentials are easy to guess"""
     accessKeyId: str
     """Access key ID"""
     name: str
@@ -118,26 +124,10 @@ class GetKeyInfoResponse(TypedDict):
     """Expiration time; null if it never expires"""
     expired: bool
     """Whether it has expired"""
-    secretAccessKey: NotRequired[str | None]
-    """Secret access key, if it was requested"""
     permissions: KeyPerm
     """Permissions that are not specific to a bucket"""
     buckets: list[KeyInfoBucketResponse]
     """Buckets for which the key has a permission or a local alias"""
-    presets: NotRequired[list[KeyPreset] | None]
-    """Garage Lite: what presets let this key do"""
-    policyBuckets: NotRequired[list[KeyPolicyBucket] | None]
-    """Garage Lite: what other statements of bucket policies let this key do"""
-    account: NotRequired[str]
-    """Garage Lite: the account whose rights the key has."""
-    disabled: NotRequired[bool]
-    """Garage Lite: its account is disabled."""
-    policy: NotRequired[str]
-    """Garage Lite: the identity policy."""
-    unusedActions: NotRequired[list[str]]
-    """Garage Lite: the policy's actions that have no effect here."""
-    identityBuckets: NotRequired[list[IdentityBucket]]
-    """Garage Lite: where its account or identity policy gives it a right."""
 
 
 ListKeysInfoResponse = list[GetKeyInfoResponse]
@@ -155,15 +145,20 @@ class GetKeyInfoParameters(TypedDict, total=False):
     """Include the secret access key"""
 
 
-class UpdateKeyRequestBody(TypedDict, total=False):
-    """Key settings to apply."""
+class ExpirationChange(TypedDict, total=False):
+    """When a key or a token expires."""
 
-    name: str | None
-    """Key name"""
     expiration: DateTime | None
     """Expiration time"""
     neverExpires: bool | None
     """Remove the expiration time"""
+
+
+class UpdateKeyRequestBody(ExpirationChange, total=False):
+    """Key settings to apply."""
+
+    name: str | None
+    """Key name"""
     allow: KeyPerm | None
     """Permissions to grant"""
     deny: KeyPerm | None
@@ -200,6 +195,10 @@ class ImportKeyRequest(TypedDict):
     """Garage Lite: the identity policy as JSON text. The empty text removes it."""
     expiration: NotRequired[DateTime | None]
     """Garage Lite: when the key expires."""
+    neverExpires: NotRequired[bool | None]
+    """Garage Lite: the key does not expire, which is the default."""
+    permanentDelete: NotRequired[bool | None]
+    """Garage Lite: as in CreateKey."""
 
 
 ImportKeyResponse = GetKeyInfoResponse
@@ -227,7 +226,7 @@ class DeleteKeyParameters(TypedDict):
 
 
 class DeleteExpiredResponseInner(TypedDict):
-    """An entry of the list: the keys or tokens that were deleted."""
+    """A key or token that was deleted."""
 
     id: str
     """Its ID"""

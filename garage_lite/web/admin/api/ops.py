@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 ListKeys: Operation[keys.ListKeysParameters, keys.ListKeysResponse]
 """List access keys"""
-ListKeysInfo: Operation[keys.ListKeysInfoParameters, keys.ListKeysInfoResponse]
+ListKeysInfo: Operation[keys.ListKeysParameters, keys.ListKeysInfoResponse]
 """List access keys with full details"""
 GetKeyInfo: Operation[keys.GetKeyInfoParameters, keys.GetKeyInfoResponse]
 """Get an access key by ID or by search"""
@@ -208,7 +208,7 @@ Garage Lite only. A job belongs to the node that started it.
 """
 ListBuckets: Operation[buckets.ListBucketsParameters, buckets.ListBucketsResponse]
 """List buckets"""
-ListBucketsInfo: Operation[buckets.ListBucketsInfoParameters, buckets.ListBucketsInfoResponse]
+ListBucketsInfo: Operation[buckets.ListBucketsParameters, buckets.ListBucketsInfoResponse]
 """List buckets with full details"""
 GetBucketInfo: Operation[buckets.GetBucketInfoParameters, buckets.GetBucketInfoResponse]
 """Get a bucket by ID, by alias or by search"""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from garage_lite.core.errors import NoSuchAccessKey
-from garage_lite.core.model.access.grants import Access
+from garage_lite.core.model.access.grants import Access, Grant
 from garage_lite.core.model.access.parser import policy_text
 from garage_lite.core.model.access.presets import (
     format_prefix,
@@ -24,22 +24,55 @@ from garage_lite.core.store.catalog.names import weak_key_warning
 from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.features import Feature
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
+from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
+from garage_lite.web.admin.protocol.fields import (
+    format_date,
+    format_optional_date,
+    parse_expiration,
+)
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import (
+    Authorize,
     Body,
+    changes,
     only_field,
-    untyped_changes,
-    untyped_reads,
+    reads,
 )
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm, PresetAccess
+    from garage_lite.web.admin.api.keys import (
+        BucketNames,
+        CreateKeyRequest,
+        DeleteExpiredResponse,
+        DeleteKeyParameters,
+        GetKeyInfoParameters,
+        GetKeyInfoResponse,
+        IdentityPolicy,
+        ImportKeyRequest,
+        KeyDetails,
+        KeyInfoBucketResponse,
+        KeyPolicyBucket,
+        KeyPreset,
+        ListKeysInfoResponse,
+        ListKeysParameters,
+        ListKeysResponse,
+        ListKeysResponseItem,
+        UpdateKeyParameters,
+        UpdateKeyRequestBody,
+    )
 
 _BUCKETS_PER_YIELD: Final = 20
 """Each may cost the evaluation of a policy."""
 _GRANTS_ACCESS: Final = "AllowBucketKey"
 """The scope that a token also needs to give a key an account or a policy."""
-_RIGHTS: Final = {"read": Permission.READ, "write": Permission.WRITE, "owner": Permission.OWNER}
+_ACCESS_NAMES: Final[dict[Access, Literal["read", "read-write", "vault"]]] = {
+    Access.READ: "read",
+    Access.READ_WRITE: "read-write",
+    Access.VAULT: "vault",
+}
 
 
 class _Changes(NamedTuple):
@@ -52,40 +85,39 @@ class _Changes(NamedTuple):
     create_bucket: bool | None
 
 
-@untyped_reads("ListKeys", "offset", "limit")
-async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
-    now_ms = context.clock.now_ms()
-    return [
-        {
-            "id": key.id,
-            "name": key.name.value,
-            "created": format_date(key.created_ms),
-            "expiration": format_optional_date(key.expiration_ms.value),
-            "expired": key.expired(now_ms),
-            **({"account": row_name(key.account)} if key.account else {}),
-        }
-        async for key in yielding(_page(context, fields))
-    ]
+@reads(ops.ListKeys)
+async def list_keys(context: AdminContext, request: ListKeysParameters) -> ListKeysResponse:
+    now_ms, page = context.clock.now_ms(), page_of_keys(context.catalog.access_keys(), request)
+    return [_list_item(key, now_ms) async for key in yielding(page)]
 
 
-@untyped_reads("ListKeysInfo", "offset", "limit", members=MemberRule(Scope.KEY_LIST))
-async def list_keys_info(context: AdminContext, fields: AdminFields) -> Any:
-    return await keys_json(context, _page(context, fields))
+def _list_item(key: AccessKey, now_ms: int) -> ListKeysResponseItem:
+    shown: ListKeysResponseItem = {
+        "id": key.id,
+        "name": key.name.value,
+        "created": format_date(key.created_ms),
+        "expiration": format_optional_date(key.expiration_ms.value),
+        "expired": key.expired(now_ms),
+    }
+    if key.account:
+        shown["account"] = row_name(key.account)
+    return shown
 
 
-def _page(context: AdminContext, fields: AdminFields) -> list[AccessKey]:
-    page = page_of_keys(context.catalog.access_keys(), fields)
-    fields.end()
-    return page
+@reads(ops.ListKeysInfo, members=MemberRule(Scope.KEY_LIST))
+async def list_keys_info(
+    context: AdminContext, request: ListKeysParameters
+) -> ListKeysInfoResponse:
+    return await keys_json(context, page_of_keys(context.catalog.access_keys(), request))
 
 
-def page_of_keys(keys: Sequence[AccessKey], fields: AdminFields) -> list[AccessKey]:
+def page_of_keys(keys: Sequence[AccessKey], request: ListKeysParameters) -> list[AccessKey]:
     """Apply a request's `offset` and `limit` to keys that are sorted by id."""
-    offset, limit = fields.optional_text("offset") or "", fields.query_number("limit")
+    offset, limit = request.get("offset") or "", request.get("limit")
     return [key for key in keys if key.id >= offset][:limit]
 
 
-async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[dict[str, Any]]:
+async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[GetKeyInfoResponse]:
     """Return `key_json` of each key. One that is deleted meanwhile stays, because a short page
     would end the caller's list."""
     from garage_lite.core.store.catalog.key_index import KeyIndex
@@ -97,70 +129,76 @@ async def keys_json(context: AdminContext, keys: Sequence[AccessKey]) -> list[di
     return shown
 
 
-@untyped_reads(
-    "GetKeyInfo",
-    "id",
-    "search",
-    "showSecretKey",
+@reads(
+    ops.GetKeyInfo,
     members=MemberRule(Scope.KEY, ("id", "showSecretKey")),
 )
-async def get_key(context: AdminContext, fields: AdminFields) -> Any:
-    key_id, search = fields.optional_text("id"), fields.optional_text("search")
-    show_secret = fields.query_flag("showSecretKey")
-    fields.end()
+async def get_key(context: AdminContext, request: GetKeyInfoParameters) -> GetKeyInfoResponse:
+    key_id, search = request.get("id"), request.get("search")
+    show_secret = request.get("showSecretKey", False)
     if (key_id is None) == (search is None):
         raise bad_request("Either id or search must be provided (but not both)")
     key = existing_key(context, key_id) if key_id is not None else _find(context, search or "")
     return await key_json(context, key, show_secret=show_secret)
 
 
-@untyped_changes("CreateKey", password=False, members=MemberRule(Scope.NEW_KEY))
-async def create_key(context: AdminContext, fields: AdminFields) -> Any:
-    changes = _changes(fields)
-    identity = await _read_identity(context, fields)
-    if identity["account"] and changes.create_bucket:
+@changes(ops.CreateKey, password=False, members=MemberRule(Scope.NEW_KEY))
+async def create_key(
+    context: AdminContext, request: CreateKeyRequest, authorize: Authorize
+) -> GetKeyInfoResponse:
+    changes = _changes(request)
+    account, policy = await _read_identity(context, request, authorize)
+    if account and changes.create_bucket:
         raise bad_request(
             coded("key.account_creates", "An account's key can create buckets if the account can.")
         )
     name = "Unnamed key" if changes.name is None else changes.name
-    key = await context.keys.create(name, expiration_ms=changes.expiration_ms, **identity)
+    key = await context.keys.create(
+        name, expiration_ms=changes.expiration_ms, account=account, policy=policy
+    )
     if changes.create_bucket:
         await context.keys.allow_create_bucket(key.id, True)
     return await key_json(context, existing_key(context, key.id), show_secret=True)
 
 
-@untyped_changes("ImportKey", password=False)
-async def import_key(context: AdminContext, fields: AdminFields) -> Any:
-    key_id, secret = fields.text("accessKeyId"), fields.text("secretAccessKey")
-    name = fields.optional_text("name")
+@changes(ops.ImportKey, password=False)
+async def import_key(
+    context: AdminContext, request: ImportKeyRequest, authorize: Authorize
+) -> GetKeyInfoResponse:
+    key_id, secret = request["accessKeyId"], request["secretAccessKey"]
+    name = request.get("name")
     name = "Imported key" if name is None else name
-    _, expiration_ms = fields.expiration()
-    identity = await _read_identity(context, fields)
-    await context.keys.import_key(key_id, secret, name, expiration_ms, **identity)
+    _, expiration_ms = parse_expiration(request)
+    account, policy = await _read_identity(context, request, authorize)
+    await context.keys.import_key(
+        key_id, secret, name, expiration_ms, account=account, policy=policy
+    )
     shown = await key_json(context, existing_key(context, key_id))
     if warning := weak_key_warning(key_id, secret):
         shown["warning"] = warning
     return shown
 
 
-@untyped_changes(
-    "UpdateKey",
-    "id",
+@changes(
+    ops.UpdateKey,
+    body=Body.MEMBER,
     password=False,
     audit_id="accessKeyId",
     audit_variant=only_field("name"),
     members=MemberRule(Scope.KEY, ("id", "body")),
 )
-async def update_key(context: AdminContext, fields: AdminFields) -> Any:
-    key = existing_key(context, fields.text("id"))
-    body = AdminFields(fields.raw("body"), "body")
-    changes, sets_policy, policy = _changes(body), body.has("policy"), read_policy(context, body)
-    body.end()
-    fields.end()
+async def update_key(
+    context: AdminContext, request: UpdateKeyParameters, authorize: Authorize
+) -> GetKeyInfoResponse:
+    key, body = existing_key(context, request["id"]), request.get("body", {})
+    # The type has these fields, because an HTTP request would otherwise lose them silently.
+    if "account" in body or "permanentDelete" in body:
+        raise Malformed("the fields `account` and `permanentDelete` are only for a new key")
+    changes, policy = _changes(body), read_policy(context, body.get("policy"))
     if changes.create_bucket:
         require_own_rights(key)
-    if sets_policy:
-        await fields.authorize(_GRANTS_ACCESS)
+    if "policy" in body:
+        await authorize(_GRANTS_ACCESS)
         await context.keys.set_policy(key.id, policy)
     if changes.name is not None:
         await context.keys.rename(key.id, changes.name)
@@ -171,40 +209,39 @@ async def update_key(context: AdminContext, fields: AdminFields) -> Any:
     return await key_json(context, existing_key(context, key.id))
 
 
-@untyped_changes(
-    "DeleteKey",
-    "id",
+@changes(
+    ops.DeleteKey,
     body=Body.NONE,
     password=False,
     audit_id="accessKeyId",
     members=MemberRule(Scope.KEY, ("id",), when_full=True),
 )
-async def delete_key(context: AdminContext, fields: AdminFields) -> Any:
-    key = existing_key(context, fields.text("id"))
-    fields.end()
+async def delete_key(context: AdminContext, request: DeleteKeyParameters) -> None:
+    key = existing_key(context, request["id"])
     await context.keys.delete(key.id)
 
 
-@untyped_changes("DeleteExpiredKeys", body=Body.NONE, password=False)
-async def delete_expired_keys(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteExpiredKeys, body=Body.NONE, password=False)
+async def delete_expired_keys(context: AdminContext, request: None) -> DeleteExpiredResponse:
     return [{"id": key.id, "name": key.name.value} for key in await context.keys.delete_expired()]
 
 
-async def _read_identity(context: AdminContext, fields: AdminFields) -> dict[str, Any]:
-    """Read the last members of a request for a new key: its account and its policy."""
-    name, policy = fields.optional_text("account"), read_policy(context, fields)
-    if keeps_versions(fields):
+async def _read_identity(
+    context: AdminContext, request: CreateKeyRequest | ImportKeyRequest, authorize: Authorize
+) -> tuple[str, str | None]:
+    """Return the account id, which may be empty, and the policy of a new key."""
+    name, policy = request.get("account"), read_policy(context, request.get("policy"))
+    if request.get("permanentDelete") is False:
         policy = without_permanent_deletion(policy, narrows=name is not None)
-    fields.end()
     if name is not None or policy is not None:
-        await fields.authorize(_GRANTS_ACCESS)
+        await authorize(_GRANTS_ACCESS)
         context.features.require_storable(Feature.ACCOUNTS)
-    return {"account": "" if name is None else context.accounts.find(name).id, "policy": policy}
+    return "" if name is None else context.accounts.find(name).id, policy
 
 
-def read_policy(context: AdminContext, fields: AdminFields) -> str | None:
-    """Read and validate the identity policy in `policy`. The empty text means none."""
-    if not (given := fields.optional_text("policy")):
+def read_policy(context: AdminContext, given: str | None) -> str | None:
+    """Validate the identity policy of a request. The empty text means none."""
+    if not given:
         return None
     from garage_lite.core.model.access.identity_policy import parse_identity_policy
 
@@ -213,7 +250,7 @@ def read_policy(context: AdminContext, fields: AdminFields) -> str | None:
     return text
 
 
-def policy_json(text: str | None) -> dict[str, Any]:
+def policy_json(text: str | None) -> IdentityPolicy:
     if text is None:
         return {}
     from garage_lite.core.model.access.identity_policy import unused_actions
@@ -222,23 +259,24 @@ def policy_json(text: str | None) -> dict[str, Any]:
 
 
 async def _identity_json(
-    context: AdminContext, key: AccessKey, buckets: list[Bucket]
-) -> dict[str, Any]:
-    shown, account = policy_json(key.policy.value), context.catalog.account(key.account)
+    context: AdminContext, key: AccessKey, buckets: list[Bucket], details: KeyDetails
+) -> tuple[KeyDetails, bool]:
+    """Return the details with what the key's account and policy give it, and whether it may create
+    buckets."""
+    shown: KeyDetails = {**details, **policy_json(key.policy.value)}
     if key.account:
+        account = context.catalog.account(key.account)
         shown["account"] = row_name(key.account) if account is None else account.name
         if account is None or not account.is_active:
-            return shown | {"disabled": True}
+            return {**shown, "disabled": True}, key.create_bucket.value
     identity = context.catalog.identity(key.id)
-    if key.account:
-        shown["permissions"] = {"createBucket": identity.creates_buckets}
     shown["identityBuckets"] = [
         {**bucket_names(bucket), "prefix": folder}
         async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if identity.sees(bucket)
         for folder in identity.folders(bucket) or [""]
     ]
-    return shown
+    return shown, identity.creates_buckets if key.account else key.create_bucket.value
 
 
 def existing_key(context: AdminContext, key_id: str) -> AccessKey:
@@ -255,45 +293,39 @@ async def key_json(
     *,
     show_secret: bool = False,
     buckets: list[Bucket] | None = None,
-) -> dict[str, Any]:
+) -> GetKeyInfoResponse:
     """If `buckets` is given, no other bucket concerns the key."""
     buckets = context.catalog.buckets() if buckets is None else buckets
-    shown: dict[str, Any] = {
-        "accessKeyId": key.id,
-        "created": format_date(key.created_ms),
-        "name": key.name.value,
-        "expiration": format_optional_date(key.expiration_ms.value),
-        "expired": key.expired(context.clock.now_ms()),
-    }
-    if show_secret:
-        shown["secretAccessKey"] = key.secret
+    details: KeyDetails = {"secretAccessKey": key.secret} if show_secret else {}
+    creates_buckets = key.create_bucket.value
     if context.catalog.key(key.id) and (key.account or key.policy.value is not None):
-        shown |= await _identity_json(context, key, buckets)
+        details, creates_buckets = await _identity_json(context, key, buckets, details)
     if presets := await _presets_json(key, buckets):
-        shown["presets"] = presets
-    others = [
+        details["presets"] = presets
+    others: list[KeyPolicyBucket] = [
         {**bucket_names(bucket), "access": kinds}
         async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if key.id in (stored_text(bucket) or "") or names_key(bucket, key.id)
         if (kinds := other_access(bucket).get(key.id))
     ]
     if others:
-        shown["policyBuckets"] = others
-    permissions = shown.pop("permissions", {"createBucket": key.create_bucket.value})
+        details["policyBuckets"] = others
     own, local = context.catalog.buckets_of(key.id, buckets), key.aliases_by_bucket()
-    return shown | {
-        "permissions": permissions,
+    return {
+        "accessKeyId": key.id,
+        "created": format_date(key.created_ms),
+        "name": key.name.value,
+        "expiration": format_optional_date(key.expiration_ms.value),
+        "expired": key.expired(context.clock.now_ms()),
+        **details,
+        "permissions": {"createBucket": creates_buckets},
         "buckets": [_bucket_json(bucket, key, local) for bucket in own],
     }
 
 
-async def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[dict[str, Any]]:
+async def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[KeyPreset]:
     return [
-        {
-            **bucket_names(bucket),
-            **access_json(grant.access),
-            "prefix": format_prefix(grant.prefix) if grant.prefix else None,
-        }
+        {**bucket_names(bucket), **grant_json(grant)}
         async for bucket in yielding(buckets, _BUCKETS_PER_YIELD)
         if names_key(bucket, key.id)
         for grant in grants_of(bucket)
@@ -301,18 +333,21 @@ async def _presets_json(key: AccessKey, buckets: list[Bucket]) -> list[dict[str,
     ]
 
 
-def access_json(access: Access) -> dict[str, Any]:
-    if access is Access.EDIT:
-        return {"access": Access.READ_WRITE.value, "permanentDelete": False}
-    return {"access": access.value}
+def grant_json(grant: Grant) -> PresetAccess:
+    prefix = format_prefix(grant.prefix) if grant.prefix else None
+    if grant.access is Access.EDIT:
+        return {"access": "read-write", "permanentDelete": False, "prefix": prefix}
+    return {"access": _ACCESS_NAMES[grant.access], "prefix": prefix}
 
 
-def bucket_names(bucket: Bucket) -> dict[str, str]:
+def bucket_names(bucket: Bucket) -> BucketNames:
     name = next((name for name, _ in bucket.aliases.items()), bucket.id.hex()[:16])
     return {"bucketId": bucket.id.hex(), "bucketName": name}
 
 
-def _bucket_json(bucket: Bucket, key: AccessKey, local: dict[str, list[str]]) -> dict[str, Any]:
+def _bucket_json(
+    bucket: Bucket, key: AccessKey, local: dict[str, list[str]]
+) -> KeyInfoBucketResponse:
     return {
         "id": bucket.id.hex(),
         "globalAliases": [name for name, _ in bucket.aliases.items()],
@@ -321,26 +356,26 @@ def _bucket_json(bucket: Bucket, key: AccessKey, local: dict[str, list[str]]) ->
     }
 
 
-def keeps_versions(fields: AdminFields) -> bool:
-    """Return whether the request has `permanentDelete: false`. Without the field, it is true."""
-    return fields.has("permanentDelete") and not fields.flag("permanentDelete")
-
-
-def permissions_json(permissions: Permission) -> dict[str, bool]:
-    shown = {name: right in permissions for name, right in _RIGHTS.items()}
+def permissions_json(permissions: Permission) -> ApiBucketKeyPerm:
+    shown: ApiBucketKeyPerm = {
+        "read": Permission.READ in permissions,
+        "write": Permission.WRITE in permissions,
+        "owner": Permission.OWNER in permissions,
+    }
     if Permission.EDIT in permissions and Permission.WRITE not in permissions:
-        return shown | {"write": True, "permanentDelete": False}
+        return {**shown, "write": True, "permanentDelete": False}
     return shown
 
 
-def read_permissions(fields: AdminFields) -> Permission:
-    found = Permission.NONE
-    for name, right in _RIGHTS.items():
-        if fields.flag(name):
-            found |= right
-    if fields.has("permanentDelete") and Permission.WRITE not in found:
+def read_permissions(given: ApiBucketKeyPerm) -> Permission:
+    found = Permission.READ if given.get("read") else Permission.NONE
+    if given.get("write"):
+        found |= Permission.WRITE
+    if given.get("owner"):
+        found |= Permission.OWNER
+    if "permanentDelete" in given and Permission.WRITE not in found:
         raise bad_request("`permanentDelete` needs `write`")
-    if keeps_versions(fields):
+    if given.get("permanentDelete") is False:
         found ^= Permission.WRITE | Permission.EDIT
     return found
 
@@ -356,9 +391,9 @@ def _no_such_key(wanted: str) -> AdminError:
     return AdminError("NoSuchAccessKey", f"Access key not found: {wanted[:200]}")
 
 
-def _changes(fields: AdminFields) -> _Changes:
-    expires, expiration_ms = fields.expiration()
-    allowed = fields.inner("allow", lambda inner: inner.flag("createBucket"))
-    denied = fields.inner("deny", lambda inner: inner.flag("createBucket"))
+def _changes(request: UpdateKeyRequestBody) -> _Changes:
+    expires, expiration_ms = parse_expiration(request)
+    allowed = (request.get("allow") or {}).get("createBucket")
+    denied = (request.get("deny") or {}).get("createBucket")
     create_bucket = False if denied else (True if allowed else None)
-    return _Changes(fields.optional_text("name"), expires, expiration_ms, create_bucket)
+    return _Changes(request.get("name"), expires, expiration_ms, create_bucket)

@@ -16,7 +16,6 @@ from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.access_keys import (
     bucket_names,
-    keeps_versions,
     policy_json,
     read_policy,
 )
@@ -70,6 +69,10 @@ async def create_account(context: AdminContext, fields: AdminFields) -> Any:
     return await _with_invitation(context, made, code)
 
 
+def keeps_versions(fields: AdminFields) -> bool:
+    return fields.has("permanentDelete") and not fields.flag("permanentDelete")
+
+
 def _space(fields: AdminFields) -> tuple[str, Level]:
     return fields.text("globalAlias"), Level.EDIT if keeps_versions(fields) else Level.WRITE
 
@@ -101,7 +104,7 @@ def _settings(context: AdminContext, fields: AdminFields, old: Account | None) -
     elif found.get("creates_buckets") and (old is None or old.quota is None):
         raise bad_request(coded("account.needs_quota", "Creating buckets needs a total quota."))
     if fields.has("policy"):
-        found["policy"] = read_policy(context, fields)
+        found["policy"] = read_policy(context, fields.optional_text("policy"))
     return found
 
 

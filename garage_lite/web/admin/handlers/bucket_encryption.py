@@ -2,34 +2,44 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.store.bucket_settings import ENCRYPTION
 from garage_lite.core.store.objects.sse_s3 import NEW_BUCKETS_SETTING, default_document
 from garage_lite.core.wire.features import Feature
-from garage_lite.web.admin.handlers.bucket_access import read_enabled
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        NewBucketEncryption,
+        SetBucketEncryptionRequest,
+    )
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 
-@untyped_changes("SetBucketEncryption", password=False)
-async def set_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    document = (ENCRYPTION.value(bucket) or default_document()) if read_enabled(fields) else None
+@changes(ops.SetBucketEncryption, password=False)
+async def set_bucket_encryption(
+    context: AdminContext, request: SetBucketEncryptionRequest
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    document = (ENCRYPTION.value(bucket) or default_document()) if request["enabled"] else None
     await config_of(context).set(bucket, ENCRYPTION, document)
     return await bucket_json(context, bucket.id)
 
 
-@untyped_reads("GetNewBucketEncryption")
-async def get_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetNewBucketEncryption)
+async def get_new_bucket_encryption(context: AdminContext, request: None) -> NewBucketEncryption:
     return {"enabled": bool(context.catalog.setting(NEW_BUCKETS_SETTING))}
 
 
-@untyped_changes("SetNewBucketEncryption", password=False)
-async def set_new_bucket_encryption(context: AdminContext, fields: AdminFields) -> Any:
-    if enabled := read_enabled(fields):
+@changes(ops.SetNewBucketEncryption, password=False)
+async def set_new_bucket_encryption(
+    context: AdminContext, request: NewBucketEncryption
+) -> NewBucketEncryption:
+    if enabled := request["enabled"]:
         context.features.require_storable(Feature.ENCRYPTION)
     await context.settings.set(NEW_BUCKETS_SETTING, enabled or None)
     return {"enabled": enabled}

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchBucket
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId
@@ -22,6 +21,7 @@ from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.core.store.share_links import ShareLink, bucket_links, valid_links
 from garage_lite.core.tasks import yielding
 from garage_lite.core.wire.features import Feature
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import (
     existing_key,
     permissions_json,
@@ -36,21 +36,47 @@ from garage_lite.web.admin.handlers.bucket_config import (
 )
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_id
+from garage_lite.web.admin.protocol.fields import format_date, parse_id
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import (
+    Authorize,
     Body,
+    changes,
     only_field,
-    untyped_changes,
-    untyped_reads,
+    reads,
 )
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import (
+        BucketAccount,
+        BucketAliasRequest,
+        BucketDetails,
+        BucketKeyPermChangeRequest,
+        BucketRoutes,
+        CleanupIncompleteUploadsRequest,
+        CleanupIncompleteUploadsResponse,
+        CreateBucketLocalAlias,
+        CreateBucketRequest,
+        DeleteBucketParameters,
+        GetBucketInfoKey,
+        GetBucketInfoParameters,
+        GetBucketInfoResponse,
+        ListBucketsInfoResponse,
+        ListBucketsParameters,
+        ListBucketsResponse,
+        NamedKey,
+        PublicAccess,
+        UpdateBucketParameters,
+    )
 
 MATCHES_SHOWN: Final = 10
 """Maximum number of buckets listed in the error for an ambiguous prefix."""
 
 
-@untyped_reads("ListBuckets", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
-async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListBuckets, members=MemberRule(Scope.BUCKET_LIST))
+async def list_buckets(
+    context: AdminContext, request: ListBucketsParameters
+) -> ListBucketsResponse:
     return [
         {
             "id": bucket.id.hex(),
@@ -60,52 +86,49 @@ async def list_buckets(context: AdminContext, fields: AdminFields) -> Any:
                 {"accessKeyId": key_id, "alias": name} for key_id, name in local_aliases_of(bucket)
             ],
         }
-        async for bucket in yielding(_page(context, fields))
+        async for bucket in yielding(page_of_buckets(context.catalog.buckets(), request))
     ]
 
 
-@untyped_reads("ListBucketsInfo", "offset", "limit", members=MemberRule(Scope.BUCKET_LIST))
-async def list_buckets_info(context: AdminContext, fields: AdminFields) -> Any:
-    return await buckets_json(context, _page(context, fields))
+@reads(ops.ListBucketsInfo, members=MemberRule(Scope.BUCKET_LIST))
+async def list_buckets_info(
+    context: AdminContext, request: ListBucketsParameters
+) -> ListBucketsInfoResponse:
+    return await buckets_json(context, page_of_buckets(context.catalog.buckets(), request))
 
 
-def _page(context: AdminContext, fields: AdminFields) -> list[Bucket]:
-    page = page_of_buckets(context.catalog.buckets(), fields)
-    fields.end()
-    return page
-
-
-def page_of_buckets(buckets: Sequence[Bucket], fields: AdminFields) -> list[Bucket]:
+def page_of_buckets(buckets: Sequence[Bucket], request: ListBucketsParameters) -> list[Bucket]:
     """Apply a request's `offset` and `limit` to buckets that are sorted by id."""
-    offset, limit = fields.optional_text("offset"), fields.query_number("limit")
+    offset, limit = request.get("offset"), request.get("limit")
     start = b"" if offset is None else bucket_id(offset)
     return [bucket for bucket in buckets if bucket.id >= start][:limit]
 
 
-@untyped_reads(
-    "GetBucketInfo", "id", "globalAlias", "search", members=MemberRule(Scope.BUCKET, ("id",))
-)
-async def get_bucket(context: AdminContext, fields: AdminFields) -> Any:
-    wanted = [fields.optional_text(name) for name in ("id", "globalAlias", "search")]
-    fields.end()
-    match wanted:
-        case [str() as text, None, None]:
+@reads(ops.GetBucketInfo, members=MemberRule(Scope.BUCKET, ("id",)))
+async def get_bucket(
+    context: AdminContext, request: GetBucketInfoParameters
+) -> GetBucketInfoResponse:
+    match request.get("id"), request.get("globalAlias"), request.get("search"):
+        case str() as text, None, None:
             found = bucket_id(text)
-        case [None, str() as alias, None]:
+        case None, str() as alias, None:
             found = _by_alias(context, alias).id
-        case [None, None, str() as search]:
+        case None, None, str() as search:
             found = _by_search(context, search).id
         case _:
             raise bad_request(
                 "Either id, globalAlias or search must be provided (but not several of them)"
             )
     shown = await bucket_json(context, found)
-    return shown | await _identities_json(context, context.catalog.bucket_by_id(found))
+    await _add_identities(context, context.catalog.bucket_by_id(found), shown)
+    return shown
 
 
-async def _identities_json(context: AdminContext, bucket: Bucket) -> dict[str, Any]:
-    """Return the members, and the keys with an identity policy, that have a right in the bucket."""
-    catalog, shown = context.catalog, dict[str, Any]()
+async def _add_identities(
+    context: AdminContext, bucket: Bucket, shown: GetBucketInfoResponse
+) -> None:
+    """Add the members, and the keys with an identity policy, that have a right in the bucket."""
+    catalog = context.catalog
     keys = [key.id for key in catalog.access_keys() if key.policy.value and not key.account]
     for principal in [each.id for each in catalog.accounts() if not each.is_admin] + keys:
         await asyncio.sleep(0)
@@ -113,109 +136,105 @@ async def _identities_json(context: AdminContext, bucket: Bucket) -> dict[str, A
             if not (identity := catalog.identity(principal)).sees(bucket):
                 continue
             if identity.key is None:
-                member = {"name": identity.name, "folders": identity.folders(bucket)}
+                member: BucketAccount = {"name": identity.name, "folders": identity.folders(bucket)}
                 shown.setdefault("accounts", []).append(member)
             else:
-                key = {"accessKeyId": principal, "name": identity.key.name.value}
+                key: NamedKey = {"accessKeyId": principal, "name": identity.key.name.value}
                 shown.setdefault("identityKeys", []).append(key)
-    return shown
 
 
-@untyped_changes(
-    "CreateBucket", password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",))
-)
-async def create_bucket(context: AdminContext, fields: AdminFields) -> Any:
-    global_alias = fields.optional_text("globalAlias")
-    local_alias = fields.inner("localAlias", _local_alias)
-    fields.end()
-    if local_alias is not None:
-        existing_key(context, local_alias.access_key_id)
+@changes(ops.CreateBucket, password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",)))
+async def create_bucket(
+    context: AdminContext, request: CreateBucketRequest
+) -> GetBucketInfoResponse:
+    global_alias = request.get("globalAlias")
+    local_alias = _local_alias(context, local) if (local := request.get("localAlias")) else None
     made = await context.buckets.create(global_alias=global_alias, local_alias=local_alias)
     return await bucket_json(context, made)
 
 
-def _local_alias(fields: AdminFields) -> LocalAlias:
-    key_id, name = fields.text("accessKeyId"), fields.text("alias")
-    return LocalAlias(key_id, name, fields.inner("allow", read_permissions) or Permission.NONE)
+def _local_alias(context: AdminContext, given: CreateBucketLocalAlias) -> LocalAlias:
+    permissions = read_permissions(given.get("allow") or {})
+    return LocalAlias(existing_key(context, given["accessKeyId"]).id, given["alias"], permissions)
 
 
-@untyped_changes(
-    "UpdateBucket",
-    "id",
+@changes(
+    ops.UpdateBucket,
+    body=Body.MEMBER,
     password=False,
     audit_id="bucketId",
     audit_variant=only_field(*UPDATED_MEMBERS.values()),
     members=MemberRule(Scope.BUCKET_SETTINGS),
 )
-async def update_bucket(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("id"))
-    settings = fields.inner("body", partial(read_settings, bucket)) or {}
-    fields.end()
+async def update_bucket(
+    context: AdminContext, request: UpdateBucketParameters, authorize: Authorize
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["id"])
+    settings = read_settings(bucket, request.get("body", {}))
     if ANONYMOUS_POLICY in settings:
-        await fields.authorize("SetBucketPolicy")
+        await authorize("SetBucketPolicy")
     if settings:
         await context.buckets.configure(bucket.id, settings)
     return await bucket_json(context, bucket.id)
 
 
-@untyped_changes(
-    "DeleteBucket",
-    "id",
+@changes(
+    ops.DeleteBucket,
     body=Body.NONE,
     password=False,
     audit_id="bucketId",
     members=MemberRule(Scope.BUCKET, actions=("s3:DeleteBucket",), when_full=True),
 )
-async def delete_bucket(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("id"))
-    fields.end()
+async def delete_bucket(context: AdminContext, request: DeleteBucketParameters) -> None:
+    bucket = existing_bucket(context, request["id"])
     await context.buckets.delete(bucket.id)
 
 
-@untyped_changes("CleanupIncompleteUploads", password=False)
-async def cleanup_incomplete_uploads(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    older_than_ms = fields.number("olderThanSecs") * 1000
-    fields.end()
+@changes(ops.CleanupIncompleteUploads, password=False)
+async def cleanup_incomplete_uploads(
+    context: AdminContext, request: CleanupIncompleteUploadsRequest
+) -> CleanupIncompleteUploadsResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    older_than_ms = request["olderThanSecs"] * 1000
     count = await context.buckets.cleanup_incomplete_uploads(
         bucket.id, older_than_ms, context.uploads.abort
     )
     return {"uploadsDeleted": count}
 
 
-@untyped_changes("AllowBucketKey", password=False)
-async def allow_key(context: AdminContext, fields: AdminFields) -> Any:
-    bucket, key_id, permissions = _permission_change(context, fields)
+@changes(ops.AllowBucketKey, password=False)
+async def allow_key(
+    context: AdminContext, request: BucketKeyPermChangeRequest
+) -> GetBucketInfoResponse:
+    bucket, key_id, permissions = _permission_change(context, request)
     await context.buckets.allow(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
-@untyped_changes("DenyBucketKey", password=False)
-async def deny_key(context: AdminContext, fields: AdminFields) -> Any:
-    bucket, key_id, permissions = _permission_change(context, fields)
+@changes(ops.DenyBucketKey, password=False)
+async def deny_key(
+    context: AdminContext, request: BucketKeyPermChangeRequest
+) -> GetBucketInfoResponse:
+    bucket, key_id, permissions = _permission_change(context, request)
     await context.buckets.deny(bucket, key_id, permissions)
     return await bucket_json(context, bucket)
 
 
 def _permission_change(
-    context: AdminContext, fields: AdminFields
+    context: AdminContext, request: BucketKeyPermChangeRequest
 ) -> tuple[BucketId, str, Permission]:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    key_id = fields.text("accessKeyId")
-    permissions = fields.inner("permissions", read_permissions)
-    fields.end()
-    if permissions is None:
-        raise bad_request("the request is missing the field `permissions`")
-    return bucket.id, existing_key(context, key_id).id, permissions
+    bucket = existing_bucket(context, request["bucketId"])
+    permissions = read_permissions(request["permissions"])
+    return bucket.id, existing_key(context, request["accessKeyId"]).id, permissions
 
 
-@untyped_changes(
-    "AddBucketAlias",
+@changes(
+    ops.AddBucketAlias,
     password=False,
     members=MemberRule(Scope.NEW_ALIAS, ("bucketId", "globalAlias"), owner=True, renames=True),
 )
-async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
-    bucket, name, key_id = _alias(context, fields)
+async def add_alias(context: AdminContext, request: BucketAliasRequest) -> GetBucketInfoResponse:
+    bucket, name, key_id = _alias(context, request)
     if key_id is None:
         await context.buckets.add_alias(bucket, name)
     else:
@@ -223,15 +242,15 @@ async def add_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-@untyped_changes(
-    "RemoveBucketAlias",
+@changes(
+    ops.RemoveBucketAlias,
     password=False,
     members=MemberRule(
         Scope.BUCKET, ("bucketId", "globalAlias"), owner=True, renames=True, when_full=True
     ),
 )
-async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
-    bucket, name, key_id = _alias(context, fields)
+async def remove_alias(context: AdminContext, request: BucketAliasRequest) -> GetBucketInfoResponse:
+    bucket, name, key_id = _alias(context, request)
     if key_id is None:
         await context.buckets.remove_alias(bucket, name)
     else:
@@ -239,14 +258,13 @@ async def remove_alias(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket)
 
 
-def _alias(context: AdminContext, fields: AdminFields) -> tuple[BucketId, str, str | None]:
+def _alias(context: AdminContext, request: BucketAliasRequest) -> tuple[BucketId, str, str | None]:
     """Parse an alias request into the bucket id, the alias and, for a local alias, the access key
     id."""
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    global_alias = fields.optional_text("globalAlias")
-    local_alias = fields.optional_text("localAlias")
-    key_id = fields.optional_text("accessKeyId")
-    fields.end()
+    bucket = existing_bucket(context, request["bucketId"])
+    global_alias = request.get("globalAlias")
+    local_alias = request.get("localAlias")
+    key_id = request.get("accessKeyId")
     if global_alias is not None and local_alias is None and key_id is None:
         return bucket.id, global_alias, None
     if global_alias is None and local_alias is not None and key_id is not None:
@@ -254,16 +272,17 @@ def _alias(context: AdminContext, fields: AdminFields) -> tuple[BucketId, str, s
     raise bad_request("Either globalAlias, or localAlias and accessKeyId must be provided")
 
 
-def _public_access(bucket: Bucket) -> dict[str, list[str]] | None:
+def _public_access(bucket: Bucket) -> PublicAccess | None:
     """Return the access that the bucket's policy and ACL grant to everyone."""
     found = public_access(bucket)
-    if not found["write"]:
-        del found["write"]
+    shown: PublicAccess = {"read": found["read"], "list": found["list"]}
+    if found["write"]:
+        shown["write"] = found["write"]
     policy = policy_of(bucket)
-    return found if any(found.values()) or (policy and policy.is_public) else None
+    return shown if any(found.values()) or (policy and policy.is_public) else None
 
 
-def _routes_json(context: AdminContext, bucket: Bucket, links: list[ShareLink]) -> dict[str, Any]:
+def _routes_json(context: AdminContext, bucket: Bucket, links: list[ShareLink]) -> BucketRoutes:
     """Return the open routes, those that the public access block suspends, and the share links."""
     routes = public_routes(bucket, has_links=bool(links))
     if (
@@ -273,22 +292,26 @@ def _routes_json(context: AdminContext, bucket: Bucket, links: list[ShareLink]) 
     ):
         routes.append(PublicRoute.SHARE_LINKS)  # An older node ignores the block for links.
     unblocked = unblocked_routes(bucket, has_links=bool(links))
-    shown = {
-        "publicRoutes": [route.value for route in routes],
-        "blockedRoutes": [route.value for route in unblocked if route not in routes],
-        "shareLinks": links and {"count": len(links), "until": format_date(links[-1].expires_ms)},
-    }
-    return {name: value for name, value in shown.items() if value}
+    shown: BucketRoutes = {}
+    if routes:
+        shown["publicRoutes"] = [route.value for route in routes]
+    if blocked := [route for route in unblocked if route not in routes]:
+        shown["blockedRoutes"] = [route.value for route in blocked]
+    if links:
+        shown["shareLinks"] = {"count": len(links), "until": format_date(links[-1].expires_ms)}
+    return shown
 
 
-async def bucket_json(context: AdminContext, wanted: BucketId) -> dict[str, Any]:
+async def bucket_json(context: AdminContext, wanted: BucketId) -> GetBucketInfoResponse:
     bucket = context.catalog.bucket_by_id(wanted)
     counters = await context.buckets.counters(bucket.id)
     links = bucket_links(context.catalog, bucket.id, context.clock.now_ms())
     return _bucket_json(context, bucket, counters, links)
 
 
-async def buckets_json(context: AdminContext, buckets: Sequence[Bucket]) -> list[dict[str, Any]]:
+async def buckets_json(
+    context: AdminContext, buckets: Sequence[Bucket]
+) -> list[GetBucketInfoResponse]:
     """Return `bucket_json` of each bucket, after one round trip for all of them."""
     counters = await context.buckets.counters_of([bucket.id for bucket in buckets])
     links: dict[BucketId, list[ShareLink]] = {}
@@ -302,16 +325,29 @@ async def buckets_json(context: AdminContext, buckets: Sequence[Bucket]) -> list
 
 def _bucket_json(
     context: AdminContext, bucket: Bucket, counters: Counters, links: list[ShareLink]
-) -> dict[str, Any]:
-    website = bucket.website.value
-    shown: dict[str, Any] = {
+) -> GetBucketInfoResponse:
+    return {
         "id": bucket.id.hex(),
         "created": format_date(bucket.created_ms),
         "globalAliases": _aliases(bucket),
-        "websiteAccess": website is not None,
+        "websiteAccess": bucket.website.value is not None,
         **settings_json(bucket),
+        **_details_json(context, bucket),
+        **_routes_json(context, bucket, links),
+        **protection_json(context.catalog, bucket, context.storage.tables.agreed_time),
+        "keys": _keys_json(context, bucket),
+        "objects": counters.objects,
+        "bytes": counters.total_bytes,
+        "unfinishedUploads": counters.uploads + counters.pending,
+        "unfinishedMultipartUploads": counters.uploads,
+        "unfinishedMultipartUploadParts": counters.parts,
+        "unfinishedMultipartUploadBytes": counters.part_bytes,
     }
-    aliases = _aliases(bucket) if website is not None else []
+
+
+def _details_json(context: AdminContext, bucket: Bucket) -> BucketDetails:
+    shown: BucketDetails = {}
+    aliases = _aliases(bucket) if bucket.website.value is not None else []
     if urls := [url for alias in aliases if (url := public_site_url(context, alias))]:
         shown["websiteUrls"] = urls
     if lost := list(context.buckets.hosts.rules().conflicts(aliases, context.catalog.claim)):
@@ -326,25 +362,15 @@ def _bucket_json(
     public = _public_access(bucket)
     if public is not None:
         shown["publicAccess"] = public
-    shown |= _routes_json(context, bucket, links)
-    shown |= protection_json(context.catalog, bucket, context.storage.tables.agreed_time)
-    return shown | {
-        "keys": _keys_json(context, bucket),
-        "objects": counters.objects,
-        "bytes": counters.total_bytes,
-        "unfinishedUploads": counters.uploads + counters.pending,
-        "unfinishedMultipartUploads": counters.uploads,
-        "unfinishedMultipartUploadParts": counters.parts,
-        "unfinishedMultipartUploadBytes": counters.part_bytes,
-    }
+    return shown
 
 
-def _keys_json(context: AdminContext, bucket: Bucket) -> list[dict[str, Any]]:
+def _keys_json(context: AdminContext, bucket: Bucket) -> list[GetBucketInfoKey]:
     """Return the access keys that have a permission on the bucket or a local alias for it."""
     names: dict[str, list[str]] = {key_id: [] for key_id, rights in bucket.keys.items() if rights}
     for key_id, name in local_aliases_of(bucket):
         names.setdefault(key_id, []).append(name)
-    shown = []
+    shown: list[GetBucketInfoKey] = []
     for key_id in sorted(names):
         key = context.catalog.key(key_id)
         if key is not None:

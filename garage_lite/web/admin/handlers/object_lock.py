@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
@@ -10,19 +10,28 @@ from garage_lite.core.model.object_lock.configuration import (
     default_retention,
 )
 from garage_lite.core.store.bucket_settings import MAX_RETENTION
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_changes
+from garage_lite.web.admin.protocol.operation import changes
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        SetBucketMaxRetentionRequest,
+        SetBucketObjectLockRequest,
+    )
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 
-@untyped_changes("SetBucketObjectLock", password=False)
-async def set_object_lock(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    default = fields.inner("defaultRetention", _read_retention)
-    remove = fields.flag("removeDefaultRetention")
-    fields.end()
+@changes(ops.SetBucketObjectLock, password=False)
+async def set_object_lock(
+    context: AdminContext, request: SetBucketObjectLockRequest
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    default, remove = None, request.get("removeDefaultRetention")
+    if given := request.get("defaultRetention"):
+        default = DefaultRetention(parse_mode(given["mode"]), given.get("days"), given.get("years"))
     if remove and default is not None:
         raise bad_request("Give either `defaultRetention` or `removeDefaultRetention`, not both.")
     if default is None and not remove:
@@ -31,22 +40,16 @@ async def set_object_lock(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@untyped_changes("SetBucketMaxRetention", password=False)
-async def set_max_retention(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    days, remove = fields.optional_number("days"), fields.flag("remove")
-    fields.end()
+@changes(ops.SetBucketMaxRetention, password=False)
+async def set_max_retention(
+    context: AdminContext, request: SetBucketMaxRetentionRequest
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    days, remove = request.get("days"), bool(request.get("remove"))
     if remove == (days is not None):
         raise bad_request("Give either `days` or `remove`.")
     await config_of(context).set(bucket, MAX_RETENTION, days)
     return await bucket_json(context, bucket.id)
-
-
-def _read_retention(fields: AdminFields) -> DefaultRetention:
-    mode = parse_mode(fields.text("mode"))
-    days, years = fields.optional_number("days"), fields.optional_number("years")
-    fields.end()
-    return DefaultRetention(mode, days, years)
 
 
 def parse_mode(text: str) -> LockMode:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import GarageLiteError, MalformedPolicy, NoSuchBucket, OperationAborted
 from garage_lite.core.ids import BucketId
@@ -45,13 +45,22 @@ from garage_lite.core.model.vault import (
 from garage_lite.core.store.bucket_config import edited_policy
 from garage_lite.core.store.catalog.bucket_rows import require_own_rights, stored_bucket
 from garage_lite.core.wire.features import Feature
-from garage_lite.web.admin.handlers.access_keys import existing_key, keeps_versions, key_json
+from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.handlers.access_keys import existing_key, key_json
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.handlers.object_lock import parse_mode
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_changes
+from garage_lite.web.admin.protocol.operation import Authorize, changes
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        AllowBucketKeyPrefixRequest,
+        CreateVaultRequest,
+        CreateVaultResponse,
+        RemoveBucketKeyPresetRequest,
+    )
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 VAULT_DAYS: Final = 30
 _ABORT_DAYS: Final = 7
@@ -60,15 +69,16 @@ _TRIES_MAX: Final = 10
 """Attempts to change a policy that other requests change at the same time."""
 
 
-@untyped_changes("AllowBucketKeyPrefix", password=False)
-async def allow_prefix(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    key = existing_key(context, fields.text("accessKeyId"))
+@changes(ops.AllowBucketKeyPrefix, password=False)
+async def allow_prefix(
+    context: AdminContext, request: AllowBucketKeyPrefixRequest
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    key = existing_key(context, request["accessKeyId"])
     require_own_rights(key)
-    prefix = parse_prefix(fields.text("prefix"))
-    writing = Access.EDIT if keeps_versions(fields) else Access.READ_WRITE
-    grant = Grant(key.id, writing if fields.flag("write") else Access.READ, prefix)
-    fields.end()
+    prefix = parse_prefix(request["prefix"])
+    writing = Access.EDIT if request.get("permanentDelete") is False else Access.READ_WRITE
+    grant = Grant(key.id, writing if request.get("write") else Access.READ, prefix)
     if Grant(key.id, Access.VAULT) in grants_of(bucket):
         raise bad_request(
             f"{key.id} is a key of this vault and can read all of it. Use another key, or revoke"
@@ -81,11 +91,12 @@ async def allow_prefix(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@untyped_changes("RemoveBucketKeyPreset", password=False)
-async def remove_preset(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    key_id, text = fields.text("accessKeyId"), fields.optional_text("prefix")
-    fields.end()
+@changes(ops.RemoveBucketKeyPreset, password=False)
+async def remove_preset(
+    context: AdminContext, request: RemoveBucketKeyPresetRequest
+) -> GetBucketInfoResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    key_id, text = request["accessKeyId"], request.get("prefix")
     prefix = None if text is None else parse_prefix(text)
 
     def is_meant(grant: Grant) -> bool:
@@ -104,11 +115,12 @@ async def remove_preset(context: AdminContext, fields: AdminFields) -> Any:
     return await bucket_json(context, bucket.id)
 
 
-@untyped_changes("CreateVault", password=False)
-async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
-    name, days = fields.text("globalAlias"), fields.optional_number("days")
-    mode, key_id = fields.optional_text("mode"), fields.optional_text("accessKeyId")
-    fields.end()
+@changes(ops.CreateVault, password=False)
+async def create_vault(
+    context: AdminContext, request: CreateVaultRequest, authorize: Authorize
+) -> CreateVaultResponse:
+    name, days = request["globalAlias"], request.get("days")
+    mode, key_id = request.get("mode"), request.get("accessKeyId")
     key = None if key_id is None else existing_key(context, key_id)
     if key is not None:
         require_own_rights(key)
@@ -124,7 +136,7 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
         _vault_lifecycle(bucket, days)
         check_default(bucket, retention)
         key = key or _vault_key(context, bucket)
-        await _authorize_changes(fields, bucket, retention, key)
+        await _authorize_changes(authorize, bucket, retention, key)
         _policy(
             context, bucket, Grant(key.id if key else _KEY_ID_EXAMPLE, Access.VAULT), _drop_none
         )
@@ -153,15 +165,15 @@ async def create_vault(context: AdminContext, fields: AdminFields) -> Any:
 
 
 async def _authorize_changes(
-    fields: AdminFields, bucket: Bucket, retention: DefaultRetention, key: AccessKey | None
+    authorize: Authorize, bucket: Bucket, retention: DefaultRetention, key: AccessKey | None
 ) -> None:
     """Require the scope of the operations that CreateVault would otherwise stand in for."""
     if default_retention(bucket) not in (None, retention):
-        await fields.authorize("SetBucketObjectLock")
+        await authorize("SetBucketObjectLock")
     grants = [grant for grant in grants_of(bucket) if grant.access is Access.VAULT]
     is_protected = is_vault(bucket) or grants or former_locks(bucket)
     if is_protected and (key is None or Grant(key.id, Access.VAULT) not in grants):
-        await fields.authorize("AllowBucketKey")
+        await authorize("AllowBucketKey")
 
 
 def _vault_retention(
@@ -223,7 +235,7 @@ async def _update(
     for tries_left in reversed(range(_TRIES_MAX)):
         # The catalog cache lacks changes that are not durable yet, so a retry from it would fail.
         bucket = stored_bucket(context.storage.tables.latest(), bucket_id)
-        settings: dict[str, Any] = {"policy": _policy(context, bucket, add, drop)}
+        settings: dict[str, object] = {"policy": _policy(context, bucket, add, drop)}
         if vault_days is not None:
             settings["lifecycle"] = _vault_lifecycle(bucket, vault_days)
         try:

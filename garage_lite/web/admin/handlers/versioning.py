@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
@@ -13,13 +13,22 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Phase
 from garage_lite.core.store.versions.scan import START, measure
-from garage_lite.web.admin.handlers.bucket_access import read_enabled
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import (
+        BucketAccessSwitchRequest,
+        BucketVersionUsage,
+        EmptyBucketRequest,
+        EmptyBucketResponse,
+        GetBucketVersionUsageParameters,
+    )
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 EMPTYING_STEPS_MAX: Final = 40
 EMPTYING_US: Final = 2_000_000
@@ -29,42 +38,43 @@ _POSITION: Final = (
 )
 
 
-@untyped_changes(
-    "SetBucketVersioning",
+@changes(
+    ops.SetBucketVersioning,
     password=False,
     members=MemberRule(Scope.BUCKET, actions=("s3:PutBucketVersioning",), when_full=True),
 )
-async def set_versioning(context: AdminContext, fields: AdminFields) -> Any:
+async def set_versioning(
+    context: AdminContext, request: BucketAccessSwitchRequest
+) -> GetBucketInfoResponse:
     """Enable or suspend versioning. A bucket that never had it stays unversioned."""
-    bucket, enabled = existing_bucket(context, fields.text("bucketId")), read_enabled(fields)
+    bucket, enabled = existing_bucket(context, request["bucketId"]), request["enabled"]
     if enabled or bucket.versioning.value != Versioning.OFF:
         state = Versioning.ENABLED if enabled else Versioning.SUSPENDED
         await context.buckets.set_versioning(bucket.id, state)
     return await bucket_json(context, bucket.id)
 
 
-@untyped_reads(
-    "GetBucketVersionUsage",
-    "bucketId",
-    "after",
+@reads(
+    ops.GetBucketVersionUsage,
     members=MemberRule(Scope.BUCKET, listing="s3:ListBucketVersions", whole_response=True),
 )
-async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    start, _ = parse_cursor(fields.optional_text("after"))
-    fields.end()
+async def get_usage(
+    context: AdminContext, request: GetBucketVersionUsageParameters
+) -> BucketVersionUsage:
+    bucket = existing_bucket(context, request["bucketId"])
+    start, _ = parse_cursor(request.get("after"))
     usage, marker = await measure(Listing(context.storage.tables), bucket.id, start)
     return {
         "currentObjects": usage.current_objects,
         "oldVersions": usage.old_versions,
         "oldBytes": usage.old_bytes,
         "deleteMarkers": usage.delete_markers,
-        "next": marker and format_cursor(marker),
+        "next": None if marker is None else format_cursor(marker),
     }
 
 
-@untyped_changes(
-    "EmptyBucket",
+@changes(
+    ops.EmptyBucket,
     password=False,
     audit_batches=True,
     members=MemberRule(
@@ -75,10 +85,9 @@ async def get_usage(context: AdminContext, fields: AdminFields) -> Any:
         whole_response=True,
     ),
 )
-async def empty_bucket(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    marker, phase = parse_cursor(fields.optional_text("after"), "|".join(Phase))
-    fields.end()
+async def empty_bucket(context: AdminContext, request: EmptyBucketRequest) -> EmptyBucketResponse:
+    bucket = existing_bucket(context, request["bucketId"])
+    marker, phase = parse_cursor(request.get("after"), "|".join(Phase))
     listing = Listing(context.storage.tables)
     emptying = Emptying(context.buckets, listing, Objects(context.storage), context.uploads, bucket)
     at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
@@ -103,7 +112,7 @@ async def empty_bucket(context: AdminContext, fields: AdminFields) -> Any:
             {"key": one.key.decode(errors="replace"), "versionId": one.version_id, "reason": why}
             for one, why in report.examples
         ],
-        "next": at and format_cursor(at.marker, at.phase),
+        "next": None if at is None else format_cursor(at.marker, at.phase),
         "empty": is_empty,
     }
 

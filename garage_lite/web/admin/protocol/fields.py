@@ -11,10 +11,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from garage_lite.core.text.normalize import plain
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.keys import ExpirationChange
 
 T = TypeVar("T")
 
@@ -168,6 +171,14 @@ def format_date(ms: int) -> str:
 
 def format_optional_date(ms: int | None) -> str | None:
     return None if ms is None else format_date(ms)
+
+
+def parse_expiration(request: ExpirationChange) -> tuple[bool, int | None]:
+    """Return whether a key's or token's expiration is given, and its time if it has one."""
+    text, never = request.get("expiration"), bool(request.get("neverExpires"))
+    if never and text is not None:
+        raise bad_request("cannot specify `expiration` and `never_expires`")
+    return never or text is not None, None if text is None else parse_date_ms(text)
 
 
 def parse_date_ms(text: str) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
-from typing import Any, Final, assert_never
+from typing import TYPE_CHECKING, Any, Final, assert_never
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
@@ -25,9 +25,8 @@ from garage_lite.web.admin.handlers.buckets import (
     existing_bucket,
     page_of_buckets,
 )
-from garage_lite.web.admin.operations import call
-from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.operations import call, validated_request
+from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
@@ -37,6 +36,14 @@ from garage_lite.web.console.state.rights import (
     rights_of,
     visible_buckets,
 )
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import (
+        BucketAliasRequest,
+        CreateBucketRequest,
+        GetBucketInfoResponse,
+        ListBucketsParameters,
+    )
 
 ALIASES_MAX: Final = 20
 """The names that a member can ever give a bucket. Each domain among them needs a certificate."""
@@ -58,7 +65,8 @@ def require_rule(operation: AdminOperation | None) -> MemberRule:
 
 async def call_as_member(ctx: RequestContext, name: str, parameters: Any) -> Any:
     """Run an operation that has a rule. Raises AdminError."""
-    AdminFields(parameters)  # refuses anything but an object
+    if not isinstance(parameters, dict | None):
+        raise Malformed("the request must be a JSON object")
     operation, fields = ctx.node.admin.operations[name], parameters or {}
     try:
         rule = require_rule(operation)
@@ -80,16 +88,16 @@ async def _run(
         case Scope.BUCKET | Scope.BUCKET_SETTINGS | Scope.NEW_ALIAS:
             return await _on_bucket(ctx, operation, rule, fields)
         case Scope.BUCKET_LIST:
-            return await _list_buckets(ctx, AdminFields(fields))
+            return await _list_buckets(ctx, validated_request(operation, fields))
         case Scope.NEW_BUCKET:
-            return await _create_bucket(ctx, AdminFields(fields).text("globalAlias"))
+            return await _create_bucket(ctx, _global_alias(validated_request(operation, fields)))
         case Scope.KEY:
             require_own_key(ctx, str(fields.get("id")))
             _key_fields(fields.get("body") or {})
             return await call(admin, operation.name, fields)
         case Scope.KEY_LIST:
             keys = admin.catalog.keys_of(ctx.account_id)
-            return await keys_json(admin, page_of_keys(keys, AdminFields(fields)))
+            return await keys_json(admin, page_of_keys(keys, validated_request(operation, fields)))
         case Scope.NEW_KEY:
             return await _create_key(ctx, operation.name, fields)
         case _:
@@ -120,19 +128,24 @@ def _is_owner(ctx: RequestContext, bucket: Bucket) -> bool:
     return ctx.account.level(bucket.id) is Level.OWNER
 
 
-async def _list_buckets(ctx: RequestContext, fields: AdminFields) -> list[dict[str, Any]]:
-    buckets, shown = page_of_buckets(await visible_buckets(ctx), fields), []
+async def _list_buckets(
+    ctx: RequestContext, request: ListBucketsParameters
+) -> list[dict[str, object]]:
+    buckets, shown = page_of_buckets(await visible_buckets(ctx), request), []
     for bucket, full in zip(buckets, await buckets_json(ctx.node.admin, buckets), strict=True):
         await asyncio.sleep(0)
         shown.append(_for_member(ctx, bucket, full))
     return shown
 
 
-async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, Any]:
+async def _shown(ctx: RequestContext, bucket: Bucket) -> dict[str, object]:
     return _for_member(ctx, bucket, await bucket_json(ctx.node.admin, bucket.id))
 
 
-def _for_member(ctx: RequestContext, bucket: Bucket, full: dict[str, Any]) -> dict[str, Any]:
+def _for_member(
+    ctx: RequestContext, bucket: Bucket, full: GetBucketInfoResponse
+) -> dict[str, object]:
+    """Return the part of a bucket's details that the member may see, with the member's rights."""
     rights = rights_of(ctx, bucket)
     manages = rights.may(_SETTING_ACTIONS[UPDATED_MEMBERS[WEBSITE]])
     audiences = (ShownTo.MEMBERS, ShownTo.MANAGERS) if manages else (ShownTo.MEMBERS,)
@@ -148,13 +161,19 @@ def _for_member(ctx: RequestContext, bucket: Bucket, full: dict[str, Any]) -> di
         for each in rights.folders()
     ]
     own = {"folders": folders, "website": manages, "owner": _is_owner(ctx, bucket)}
-    shown = {name: full[name] for name in names if name in full}
+    shown = {name: full.get(name) for name in names if name in full}
     if conflicts := full.get("websiteConflicts"):
         shown["websiteConflicts"] = [each | {"heldBy": None} for each in conflicts]
     return shown | {"keys": [], "localAliases": [], "member": own}
 
 
-async def _create_bucket(ctx: RequestContext, alias: str) -> Any:
+def _global_alias(request: CreateBucketRequest | BucketAliasRequest) -> str:
+    if (alias := request.get("globalAlias")) is None:
+        raise Malformed("the request is missing the field `globalAlias`")
+    return alias
+
+
+async def _create_bucket(ctx: RequestContext, alias: str) -> dict[str, object]:
     assert ctx.account is not None
     admin = ctx.node.admin
     if not may_create(ctx, alias):
@@ -184,17 +203,16 @@ async def _on_bucket(
     if rule.listing is not None:
         rights.require_list(b"", rule.listing)
     if rule.scope is Scope.NEW_ALIAS:
-        return await _add_alias(ctx, bucket, fields)
+        return await _add_alias(ctx, bucket, _global_alias(validated_request(operation, fields)))
     response = await call(ctx.node.admin, operation.name, fields)
     return response if rule.whole_response or response is None else await _shown(ctx, bucket)
 
 
-async def _add_alias(ctx: RequestContext, bucket: Bucket, fields: dict[str, Any]) -> Any:
+async def _add_alias(ctx: RequestContext, bucket: Bucket, alias: str) -> dict[str, object]:
     if len(bucket.aliases.entries) >= ALIASES_MAX:
         raise bad_request(
             coded("account.too_many_names", "Only an administrator can add more names.")
         )
-    alias = AdminFields(fields).text("globalAlias")
     await ctx.node.admin.buckets.add_alias(bucket.id, alias, by_member=True)
     return await _shown(ctx, bucket)
 

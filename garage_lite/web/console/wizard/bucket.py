@@ -5,19 +5,30 @@ from __future__ import annotations
 import re
 import unicodedata
 from html import escape
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
 from garage_lite.core.model.lifecycle import KEPT_DAYS
 from garage_lite.core.text.normalize import plain
 from garage_lite.core.wire.features import Feature
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.presets import VAULT_DAYS
-from garage_lite.web.admin.operations import call
+from garage_lite.web.admin.operations import perform
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, checkbox, field, see_other
 from garage_lite.web.console.wizard.steps import step, step_page
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
+    from garage_lite.web.admin.api.buckets import (
+        ApiBucketKeyPerm,
+        CorsRule,
+        LifecycleRule,
+        UpdateBucketRequestBody,
+        UpdateBucketWebsiteAccess,
+    )
 
 PURPOSES: Final = {
     "files": "files",
@@ -32,7 +43,7 @@ PURPOSES: Final = {
 """Maps each purpose to the suggested bucket name."""
 PUBLIC_PURPOSES: Final = frozenset({"website", "mastodon", "peertube"})
 """Purposes whose buckets are publicly readable through the website endpoint."""
-_PUBLIC_CORS_RULE: Final = {
+_PUBLIC_CORS_RULE: Final[CorsRule] = {
     "AllowedOrigin": ["*"],
     "AllowedMethod": ["GET", "HEAD"],
     "AllowedHeader": ["*"],
@@ -43,7 +54,7 @@ WEBSITE_CACHE_SECONDS: Final = 10
 ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
 """These applications hide single objects from the website with the ACL `private`."""
 VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
-_EXPIRY_RULE: Final = {
+_EXPIRY_RULE: Final[LifecycleRule] = {
     "ID": "expire-old-versions",
     "Status": "Enabled",
     "NoncurrentVersionExpiration": {"NoncurrentDays": KEPT_DAYS},
@@ -70,7 +81,7 @@ async def make(ctx: RequestContext) -> web.StreamResponse:
     encrypt, vault = "encrypt" in fields, purpose == "backups" and "vault" in fields
     try:
         if encrypt != await _encrypts_new_buckets(ctx):
-            await call(ctx.node.admin, "SetNewBucketEncryption", {"enabled": encrypt})
+            await perform(ctx.node.admin, ops.SetNewBucketEncryption({"enabled": encrypt}))
         key_id = await _make(ctx, name, purpose, vault=vault)
     except AdminError as error:
         taken = error.code == "BucketAlreadyExists"
@@ -91,7 +102,7 @@ def typed_name(text: str) -> str:
 
 
 async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
-    return bool((await call(ctx.node.admin, "GetNewBucketEncryption", None))["enabled"])
+    return (await perform(ctx.node.admin, ops.GetNewBucketEncryption()))["enabled"]
 
 
 async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) -> str:
@@ -101,33 +112,40 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
     """
     admin = ctx.node.admin
     if ctx.progress.drafts.get("made") != name:
-        await call(admin, "CreateBucket", {"globalAlias": name})
+        await perform(admin, ops.CreateBucket({"globalAlias": name}))
         await ctx.progress.save_drafts(made=name)
-    bucket: dict[str, Any] = await call(admin, "GetBucketInfo", {"globalAlias": name})
+    bucket = await perform(admin, ops.GetBucketInfo({"globalAlias": name}))
     encrypt = await _encrypts_new_buckets(ctx)
     if encrypt != ("encryption" in bucket):  # the switch was changed before a retry
-        await call(admin, "SetBucketEncryption", {"bucketId": bucket["id"], "enabled": encrypt})
+        await perform(
+            admin, ops.SetBucketEncryption({"bucketId": bucket["id"], "enabled": encrypt})
+        )
     if vault:
-        return str((await call(admin, "CreateVault", {"globalAlias": name}))["key"]["accessKeyId"])
-    enabled = {"bucketId": bucket["id"], "enabled": True}
+        return (await perform(admin, ops.CreateVault({"globalAlias": name})))["key"]["accessKeyId"]
+    enabled: BucketAccessSwitchRequest = {"bucketId": bucket["id"], "enabled": True}
     if purpose in VERSIONED_PURPOSES:
-        await call(admin, "SetBucketVersioning", enabled)
-        rules = {"lifecycleRules": [_EXPIRY_RULE]}
-        await call(admin, "UpdateBucket", {"id": bucket["id"], "body": rules})
+        await perform(admin, ops.SetBucketVersioning(enabled))
+        rules: UpdateBucketRequestBody = {"lifecycleRules": [_EXPIRY_RULE]}
+        await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": rules}))
     if purpose in ACL_PURPOSES:
-        await call(admin, "SetBucketObjectAcls", enabled)
+        await perform(admin, ops.SetBucketObjectAcls(enabled))
     if purpose in PUBLIC_PURPOSES:
-        access = {"enabled": True, "indexDocument": "index.html"}
-        body: dict[str, Any] = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
+        access: UpdateBucketWebsiteAccess = {"enabled": True, "indexDocument": "index.html"}
+        body: UpdateBucketRequestBody = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
         if purpose == "website" and admin.features.may_store(Feature.WEBSITE_CACHE):
             body["websiteCacheSeconds"] = WEBSITE_CACHE_SECONDS
-        await call(admin, "UpdateBucket", {"id": bucket["id"], "body": body})
-    key = await call(admin, "CreateKey", {"name": name})
+        await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": body}))
+    key = await perform(admin, ops.CreateKey({"name": name}))
     can_limit = admin.features.may_store(Feature.EXTENDED_GRANTS)
-    permissions = {"read": True, "write": True, "permanentDelete": not can_limit}
-    allowed = {"bucketId": bucket["id"], "accessKeyId": key["accessKeyId"]}
-    await call(admin, "AllowBucketKey", {**allowed, "permissions": permissions})
-    return str(key["accessKeyId"])
+    permissions: ApiBucketKeyPerm = {"read": True, "write": True, "permanentDelete": not can_limit}
+    key_id = key["accessKeyId"]
+    await perform(
+        admin,
+        ops.AllowBucketKey(
+            {"bucketId": bucket["id"], "accessKeyId": key_id, "permissions": permissions}
+        ),
+    )
+    return key_id
 
 
 def _page(
