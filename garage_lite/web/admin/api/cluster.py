@@ -76,7 +76,8 @@ class NodeReport(NodeSpace, total=False):
     """What a node reports about itself, and the state of the connection to it."""
 
     garageVersion: str | None
-    """Software version"""
+    """The compatible version of Garage, then `+lite.` and the node's own; with `details`, only the
+    latter"""
     addr: str | None
     """RPC address"""
     hostname: str | None

@@ -141,7 +141,7 @@ class LocalGetNodeInfoResponse(NodeSpace):
     nodeId: str
     """Node ID"""
     garageVersion: str
-    """Software version"""
+    """The compatible version of Garage, then `+lite.` and the node's own"""
     garageFeatures: NotRequired[list[str] | None]
     """Supported features"""
     rustVersion: str

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 Disk = Literal["dataPartition", "metadataPartition"]
 
 _NAME_CHARS_MAX: Final = 253
+GARAGE_VERSION: Final = "2.5.0"
+"""The release of Garage whose Admin API a node serves."""
 _DETAILS: Final = (
     "alarms",
     "catchingUp",
@@ -139,7 +141,8 @@ async def get_status(
     """Return the status of all nodes.
 
     The response has only Garage's fields unless `details` is set, because clients generated from
-    Garage's OpenAPI document may reject other fields.
+    Garage's OpenAPI document may reject other fields. With it, `garageVersion` is our own version,
+    which the `status` command of every release prints.
     """
     status: GetClusterStatusResponse = {
         "layoutVersion": context.layout.history.current.number,
@@ -152,7 +155,14 @@ async def get_status(
             for name in _DETAILS:
                 if name in node:
                     del node[name]
+            if version := node.get("garageVersion"):
+                node["garageVersion"] = as_garage_version(version)
     return status
+
+
+def as_garage_version(own: str) -> str:
+    """Return a semantic version that passes the checks of Garage's clients, and contains ours."""
+    return f"v{GARAGE_VERSION}+lite.{own.removeprefix('v').replace('+', '.')}"
 
 
 async def nodes_json(context: AdminContext) -> dict[NodeId, NodeResp]:

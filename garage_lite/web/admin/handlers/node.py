@@ -22,7 +22,12 @@ from garage_lite.core.workers.table.repair import (
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.addresses import public_s3_url
-from garage_lite.web.admin.handlers.cluster import draining, partitions_json, storage_limit_json
+from garage_lite.web.admin.handlers.cluster import (
+    as_garage_version,
+    draining,
+    partitions_json,
+    storage_limit_json,
+)
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -63,7 +68,7 @@ async def get_node_info(context: AdminContext, request: None) -> LocalGetNodeInf
     shown: LocalGetNodeInfoResponse = {
         "nodeId": facts.node.hex(),
         "hostname": facts.hostname,
-        "garageVersion": facts.version,
+        "garageVersion": as_garage_version(facts.version),
         "garageFeatures": list(facts.features),
         "rustVersion": f"none: Python {facts.python_version}",
         "dbEngine": DB_ENGINE,

@@ -181,7 +181,7 @@ async def test_health_and_status_of_a_working_node(lone: Lone) -> None:
     assert status["layoutVersion"] == 1
     assert shown == {
         "id": HERE.hex(),
-        "garageVersion": "v0.1.0",
+        "garageVersion": "v2.5.0+lite.0.1.0",
         "addr": "192.0.2.7:3901",
         "hostname": "attic",
         "isUp": True,

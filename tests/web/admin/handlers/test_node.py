@@ -43,7 +43,7 @@ async def test_node_info(lone: Lone) -> None:
     assert found == {
         "nodeId": HERE.hex(),
         "hostname": "attic",
-        "garageVersion": "v0.1.0",
+        "garageVersion": "v2.5.0+lite.0.1.0",
         "garageFeatures": [],
         "rustVersion": "none: Python 3.11",
         "dbEngine": "metalog (Garage Lite's own log-structured store)",

@@ -40,7 +40,7 @@ async def test_connect_and_status(lone: Lone, monkeypatch: pytest.MonkeyPatch) -
         assert shown["isUp"]
         assert shown["addr"] == str(b.peer.address)
         assert shown["hostname"] == "attic"
-        assert shown["garageVersion"] == "v0.1.0"
+        assert shown["garageVersion"] == "v2.5.0+lite.0.1.0"
         assert shown["resyncQueueLen"] == 600
         assert "resyncSecsLeft" not in shown
         detailed = await call(context, "GetClusterStatus", {"details": True})

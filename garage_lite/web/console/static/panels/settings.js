@@ -95,7 +95,7 @@ function Password() {
 function About() {
   const result = useQuery(() => read("GetNodeInfo", { node: "self" }), []);
   return html`<section class="card stack"><h2>${t("about.title")}</h2>
-    <${QueryResult} result=${result}>${({ success: { [Object.keys(result.data.success)[0]]: node } }) => html`<dl class="facts"><dt>${t("about.version")}</dt><dd>Garage Lite ${node.garageVersion}</dd>
+    <${QueryResult} result=${result}>${({ success: { [Object.keys(result.data.success)[0]]: node } }) => html`<dl class="facts"><dt>${t("about.version")}</dt><dd>Garage Lite ${node.garageVersion.split("+lite.").pop()}</dd>
       <dt>${t("about.host")}</dt><dd>${node.hostname}</dd><dt>${t("nodes.id")}</dt><dd class="mono">${node.nodeId}</dd>
       <dt>${t("key.region")}</dt><dd>${node.connectionParameters.region}</dd></dl>`}<//>
     <p><a href="/manual/" target="_blank">${t("shell.manual")}</a></p><p class="hint">${t("about.licence")}</p></section>`;
