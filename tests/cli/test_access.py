@@ -34,6 +34,7 @@ def test_policy_block_and_acls(tmp_path, capsys):
         assert main([*command, "layout", "apply", "--version", "1"]) == 0
         bucket("create", "inbox")
         assert "has no policy" in bucket("policy", "inbox", code=1)
+        assert bucket("policy", "inbox", "--json", code=1).startswith('{\n  "policy": null\n}')
         assert "Can't read" in bucket("policy", "inbox", "--set", file, code=1)
         file.write_text('{\n"Statement" []}')
         assert "line 2, column 13" in bucket("policy", "inbox", "--set", file, code=1)
@@ -42,6 +43,10 @@ def test_policy_block_and_acls(tmp_path, capsys):
         file.write_text(json.dumps(policy, ensure_ascii=False), encoding="utf-8-sig")
         assert "without an access key" in bucket("policy", "inbox", "--set", file)
         assert "without an access key" in bucket("info", "inbox")
+        assert main([*command, "bucket", "info", "inbox", "--json"]) == 0
+        shown, warning = capsys.readouterr()
+        assert json.loads(shown)["publicAccess"]["write"] == ["in/*"]
+        assert "without an access key" in warning
         assert bucket("policy", "inbox") == json.dumps(policy) + "\n"
         assert upload() == 200
 

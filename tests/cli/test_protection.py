@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
@@ -35,6 +36,16 @@ def test_object_lock(cli):
     rest, count = re.subn(r"\nVersioning: enabled\n old versions: .*\n", "", info)
     assert count == 1 and section in rest and rest.replace(section, "") == plain
     assert "Default retention: none" in cli("bucket object-lock locked --no-default-retention")
+
+
+def test_a_new_vault_and_its_key_as_json(cli):
+    made = json.loads(cli("bucket vault scripted --days 7 --json"))
+    assert made["bucket"]["objectLock"]["defaultRetention"] == {"mode": "GOVERNANCE", "days": 7}
+    secret = made["key"]["secretAccessKey"]
+    assert secret not in cli("key info scripted-vault --json")
+    variables = json.loads(cli("key export-env scripted-vault --json"))
+    assert variables["AWS_SECRET_ACCESS_KEY"] == secret
+    assert "can't be combined" in cli("key info scripted-vault --secret-key --json", 1)
 
 
 def test_a_key_for_a_prefix(cli, node):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import closing
 
 from garage_lite.cli import main
@@ -16,6 +17,10 @@ def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):
         assert main(["-c", str(node.config), "bucket", *words]) == code
         return " ".join("".join(capsys.readouterr()).split())
 
+    def as_json(*words, code=0):
+        assert main(["-c", str(node.config), "bucket", *words, "--json"]) == code
+        return json.loads(capsys.readouterr().out)
+
     node.start()
     try:
         node.lay_out()
@@ -28,6 +33,7 @@ def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):
             s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
             s3.put_object(Bucket="locked", Key="a\nb", Body=b"1", ObjectLockLegalHoldStatus="ON")
         assert "Old versions: 1 (5 B) Delete markers: 1" in bucket("versioning", "photos")
+        assert as_json("versioning", "photos")["usage"]["oldBytes"] == 5
         assert "Public access: bucket policy" in bucket("public", "photos", "--enable")
         info = bucket("info", "photos")
         assert "Versioning: enabled" in info and "Public access: bucket policy" in info
@@ -38,6 +44,8 @@ def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):
         bucket("delete", "photos", "--yes")
         kept = bucket("empty", "locked", "--yes", code=1)
         assert "legal hold" in kept and "a b" not in kept
+        result = as_json("empty", "locked", "--yes", code=1)
+        assert [each["key"] for each in result["keptExamples"]] == ["a\nb"] and not result["empty"]
         node.stop()
     finally:
         node.kill()

@@ -18,7 +18,9 @@ from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.takeover.garage import GarageTakeover
 from garage_lite.services.transfer.takeover.garage_api import GarageAdmin
 from garage_lite.services.transfer.takeover.service import BucketTakeover
-from garage_lite.web.admin.handlers.bucket_config import settings_json
+from garage_lite.web.admin.api.buckets import BucketSettings, UpdateBucketRequestBody
+from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS, settings_json
+from garage_lite.web.admin.protocol.validation import validated
 from tests.core.store.setting_examples import EXAMPLES, set_examples
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import SimHost
@@ -45,6 +47,14 @@ async def photos(lone):
     context = lone.context
     config = BucketConfig(context.buckets, context.catalog)
     return await set_examples(config, context.storage.tables, bytes.fromhex(await lone.bucket()))
+
+
+async def test_the_admin_api_s_types_agree_with_the_table(photos):
+    assert (
+        validated(settings_json(photos), BucketSettings).keys()
+        == BucketSettings.__annotations__.keys()
+    )
+    assert set(UPDATED_MEMBERS.values()) == UpdateBucketRequestBody.__annotations__.keys()
 
 
 @simulated

@@ -22,15 +22,31 @@ _TIME_EXAMPLES: Final = 'For example "2026-01-31 18:30" or "2 hours ago"'
 _CONFIRM_COMPLIANCE: Final = flag("--yes", "Confirm compliance mode")
 
 COMMANDS: Final = (
-    command("bucket list", "List buckets", run="remote.bucket:list_buckets"),
-    command("bucket info", "Show a bucket's details", BUCKET, run="remote.bucket:info"),
+    command("bucket list", "List buckets", shows=True, run="remote.bucket:list_buckets"),
+    command(
+        "bucket info",
+        "Show a bucket's details",
+        BUCKET,
+        shows=True,
+        examples=("photos",),
+        run="remote.bucket:info",
+    ),
     command(
         "bucket create",
         "Create a bucket",
         Positional("BUCKET", "Bucket name"),
+        shows=True,
+        examples=("photos",),
         run="remote.bucket:create",
     ),
-    command("bucket delete", "Delete an empty bucket", YES, BUCKET, run="remote.bucket:delete"),
+    command(
+        "bucket delete",
+        "Delete an empty bucket",
+        YES,
+        BUCKET,
+        examples=("photos --yes",),
+        run="remote.bucket:delete",
+    ),
     command(
         "bucket restore",
         "Restore a versioned bucket to its state at an earlier time",
@@ -39,6 +55,10 @@ COMMANDS: Final = (
         value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
         flag("--yes", "Restore; without this, only show a preview"),
         shows=True,
+        examples=(
+            'photos --to "2 hours ago"',
+            'photos --to "2026-01-31 18:30" --prefix 2025/ --yes',
+        ),
         run="remote.bucket_restore:restore",
     ),
     command(
@@ -47,6 +67,7 @@ COMMANDS: Final = (
         BUCKET,
         flag("--cancel", "Stop the running restore and previews"),
         shows=True,
+        examples=("photos",),
         run="remote.bucket_restore:status",
     ),
     command(
@@ -55,6 +76,8 @@ COMMANDS: Final = (
         BUCKET,
         Positional("NEW-NAME", "Alias"),
         _LOCAL,
+        shows=True,
+        examples=("blog www.example.com", "photos pictures --local laptop"),
         run="remote.bucket:alias",
     ),
     command(
@@ -62,6 +85,8 @@ COMMANDS: Final = (
         "Remove an alias from a bucket",
         Positional("NAME", "Alias", kind="bucket"),
         _LOCAL,
+        shows=True,
+        examples=("www.example.com",),
         run="remote.bucket:unalias",
     ),
     command(
@@ -70,6 +95,8 @@ COMMANDS: Final = (
         BUCKET,
         *_PERMISSIONS,
         KEEP_VERSIONS,
+        shows=True,
+        examples=("photos --read --write --key laptop", "photos --read --key television"),
         run="remote.bucket:allow",
     ),
     command(
@@ -77,6 +104,8 @@ COMMANDS: Final = (
         "Revoke a key's permissions on a bucket",
         BUCKET,
         *_PERMISSIONS,
+        shows=True,
+        examples=("photos --write --key laptop",),
         run="remote.bucket:deny",
     ),
     command(
@@ -90,6 +119,8 @@ COMMANDS: Final = (
         value_option("--error-document", "KEY", "Error document", "-e"),
         value_option("--cache-seconds", "N", "How long a cluster node may cache pages, or 0"),
         BUCKET,
+        shows=True,
+        examples=("blog --allow --error-document 404.html", "blog --deny"),
         run="remote.bucket:website",
     ),
     command(
@@ -98,6 +129,8 @@ COMMANDS: Final = (
         BUCKET,
         value_option("--max-size", "SIZE", "Maximum size, for example 30GiB, or none"),
         value_option("--max-objects", "N", "Maximum number of objects, or none"),
+        shows=True,
+        examples=("photos --max-size 30GiB", "photos --max-size none"),
         run="remote.bucket:set_quotas",
     ),
     command(
@@ -106,6 +139,8 @@ COMMANDS: Final = (
         BUCKET,
         value_option("--set", "FILE", "File with the policy in JSON, or - for stdin"),
         flag("--delete", "Delete the policy"),
+        shows=True,
+        examples=("photos", "photos --set policy.json"),
         run="remote.access:policy",
     ),
     command(
@@ -114,6 +149,8 @@ COMMANDS: Final = (
         BUCKET,
         flag("--enable", "Let anyone read its objects without a key"),
         flag("--disable", "Remove public statements, ACLs, the website and share links"),
+        shows=True,
+        examples=("downloads --enable",),
         run="remote.access:public",
     ),
     command(
@@ -122,6 +159,8 @@ COMMANDS: Final = (
         BUCKET,
         flag("--enable", "Block public policies and ACLs, the website and share links"),
         flag("--disable", "Remove the block"),
+        shows=True,
+        examples=("photos --enable",),
         run="remote.access:block_public_access",
     ),
     command(
@@ -130,6 +169,8 @@ COMMANDS: Final = (
         BUCKET,
         flag("--enable", "Let uploads make an object public with the ACL public-read"),
         flag("--disable", "Ignore the ACL public-read"),
+        shows=True,
+        examples=("mastodon-media --enable",),
         run="remote.access:object_acls",
     ),
     command(
@@ -139,6 +180,8 @@ COMMANDS: Final = (
         flag("--disable", "Encrypt only the objects whose upload asks for it"),
         flag("--new-buckets", "Show or set the default for buckets that are created later"),
         BUCKET._replace(required=False),
+        shows=True,
+        examples=("photos --enable", "--new-buckets --enable"),
         run="remote.bucket:encryption",
     ),
     command(
@@ -147,6 +190,8 @@ COMMANDS: Final = (
         BUCKET,
         flag("--enable", "Keep the versions that are overwritten or deleted"),
         flag("--suspend", "Stop keeping them; existing versions remain"),
+        shows=True,
+        examples=("photos --enable",),
         run="remote.versions:versioning",
     ),
     command(
@@ -154,6 +199,8 @@ COMMANDS: Final = (
         "Permanently delete all objects, old versions and incomplete uploads",
         BUCKET,
         flag("--yes", "Confirm the deletion"),
+        shows=True,
+        examples=("scratch --yes",),
         run="remote.versions:empty",
     ),
     command(
@@ -166,6 +213,7 @@ COMMANDS: Final = (
         flag("--all-keys", "Remove every write of that period, whoever made it"),
         flag("--yes", "Remove; without this, only show a preview"),
         shows=True,
+        examples=('backups --after "2026-01-31 18:30" --key GK31c2f218a2e44f485b94239e',),
         run="remote.bucket_restore:purge_writes",
     ),
     command(
@@ -173,6 +221,8 @@ COMMANDS: Final = (
         "Abort old multipart uploads",
         value_option("--older-than", "DURATION", "Minimum age of the uploads [1d]"),
         Positional("BUCKET", "Buckets", many=True, kind="bucket"),
+        shows=True,
+        examples=("photos backups --older-than 7d",),
         run="remote.bucket:cleanup_uploads",
     ),
     command(
@@ -180,6 +230,8 @@ COMMANDS: Final = (
         "Show how an object is stored",
         BUCKET,
         Positional("OBJECT", "The object's key"),
+        shows=True,
+        examples=("photos 2025/beach.jpg",),
         run="remote.bucket:inspect_object",
     ),
     command(
@@ -192,6 +244,8 @@ COMMANDS: Final = (
         _MODE,
         flag("--no-default-retention", "Stop locking new versions by default"),
         _CONFIRM_COMPLIANCE,
+        shows=True,
+        examples=("invoices --enable --days 30",),
         run="remote.protection:object_lock",
     ),
     command(
@@ -201,6 +255,8 @@ COMMANDS: Final = (
         value_option("--any-origin", "on|off", "Allow every origin in the CORS rules"),
         value_option("--ignore-leading-slash", "on|off", "Treat the key /a as a"),
         value_option("--anonymous-policy", "on|off", "Apply the policy only to anonymous requests"),
+        shows=True,
+        examples=("photos --any-origin on",),
         run="remote.access:compatibility",
     ),
     command(
@@ -210,6 +266,8 @@ COMMANDS: Final = (
         value_option("--days", "N", "Refuse a retention of more than this many days"),
         value_option("--years", "N", "Refuse a retention of more than this many years"),
         flag("--remove", "Remove the limit; a vault is then limited to its own days"),
+        shows=True,
+        examples=("backups --days 90",),
         run="remote.protection:max_retention",
     ),
     command(
@@ -220,6 +278,8 @@ COMMANDS: Final = (
         _MODE,
         value_option("--key", "KEY", "Use this access key instead of creating one", kind="key"),
         _CONFIRM_COMPLIANCE,
+        shows=True,
+        examples=("backups --days 30",),
         run="remote.protection:vault",
     ),
     command(
@@ -230,6 +290,8 @@ COMMANDS: Final = (
         _KEY,
         flag("--read", "List and read objects there"),
         flag("--write", "Also write and delete objects there"),
+        shows=True,
+        examples=("photos alice/ --key alice --write",),
         run="remote.protection:allow_prefix",
     ),
     command(
@@ -238,6 +300,8 @@ COMMANDS: Final = (
         BUCKET,
         _KEY,
         value_option("--prefix", "PREFIX", "Revoke only this prefix"),
+        shows=True,
+        examples=("photos --key alice",),
         run="remote.protection:remove_preset",
     ),
 )

@@ -10,7 +10,7 @@ _CREATE_BUCKET: Final = flag("--create-bucket", "Permission to create buckets th
 _ACCOUNT: Final = value_option("--account", "NAME", "Give the key the rights of this account")
 
 COMMANDS: Final = (
-    command("key list", "List access keys", run="remote.key:list_keys"),
+    command("key list", "List access keys", shows=True, run="remote.key:list_keys"),
     command(
         "key info",
         "Show an access key's details",
@@ -18,6 +18,8 @@ COMMANDS: Final = (
         flag("--show-secret", "Also show the secret key"),
         flag("--key-id", "Print only the key id"),
         flag("--secret-key", "Print only the secret key"),
+        shows=True,
+        examples=("laptop --show-secret",),
         run="remote.key:info",
     ),
     command(
@@ -26,6 +28,8 @@ COMMANDS: Final = (
         Positional("NAME", "Key name [Unnamed key]", required=False),
         EXPIRES_IN,
         _ACCOUNT,
+        shows=True,
+        examples=("laptop", "guest --expires-in 7d"),
         run="remote.key:create",
     ),
     command(
@@ -33,6 +37,7 @@ COMMANDS: Final = (
         "Show, set or delete a key's identity policy",
         _KEY,
         *POLICY_CHANGE,
+        examples=("laptop --set policy.json",),
         run="remote.account:key_policy",
     ),
     command(
@@ -40,6 +45,8 @@ COMMANDS: Final = (
         "Rename an access key",
         _KEY,
         Positional("NEW-NAME", "New name of the key"),
+        shows=True,
+        examples=("laptop old-laptop",),
         run="remote.key:rename",
     ),
     command(
@@ -48,15 +55,32 @@ COMMANDS: Final = (
         _KEY,
         EXPIRES_IN,
         NEVER_EXPIRES,
+        shows=True,
+        examples=("guest --expires-in 30d", "guest --never-expires"),
         run="remote.key:set_expiry",
     ),
-    command("key delete", "Delete an access key", _KEY, YES, run="remote.key:delete"),
-    command("key delete-expired", "Delete expired keys", YES, run="remote.key:delete_expired"),
+    command(
+        "key delete",
+        "Delete an access key",
+        _KEY,
+        YES,
+        examples=("old-laptop --yes",),
+        run="remote.key:delete",
+    ),
+    command(
+        "key delete-expired",
+        "Delete expired keys",
+        YES,
+        shows=True,
+        run="remote.key:delete_expired",
+    ),
     command(
         "key allow",
         "Grant a key permission to create buckets",
         _KEY,
         _CREATE_BUCKET,
+        shows=True,
+        examples=("laptop --create-bucket",),
         run="remote.key:allow",
     ),
     command(
@@ -64,6 +88,8 @@ COMMANDS: Final = (
         "Revoke a key's permission to create buckets",
         _KEY,
         _CREATE_BUCKET,
+        shows=True,
+        examples=("laptop --create-bucket",),
         run="remote.key:deny",
     ),
     command(
@@ -74,6 +100,8 @@ COMMANDS: Final = (
         Option(("-n",), "Key name [Imported key]", "NAME"),
         _ACCOUNT,
         YES,
+        shows=True,
+        examples=('"$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" -n laptop --yes',),
         run="remote.key:import_key",
     ),
     command(
@@ -81,6 +109,8 @@ COMMANDS: Final = (
         "Print a key as environment variables",
         _KEY,
         value_option("--prefix", "TEXT", "Prefix of the variable names [AWS_]"),
+        shows=True,
+        examples=("laptop",),
         run="remote.key:export_environment",
     ),
 )

@@ -102,3 +102,23 @@ async def test_version_0_shows_secrets(port: Port) -> None:
 )
 def test_requests_are_counted_by_garages_names(method: str, target: str, name: str) -> None:
     assert metric_label(make_mocked_request(method, target), OPERATIONS) == name
+
+
+async def test_fields_that_are_not_garage_s_are_never_ignored(port: Port) -> None:
+    async def status(path: str, body: object) -> int:
+        return (await port.ask("POST", f"/v2/{path}", body))[0]
+
+    key = {"accessKeyId": "GK" + "1" * 24, "secretAccessKey": "2" * 64}
+    assert await status("ImportKey", key | {"permanentDelete": False, "neverExpires": True}) == 200
+    assert "policy" in await port.lone.do("GetKeyInfo", {"id": key["accessKeyId"]})
+    for body in ({"permanentDelete": False}, {"account": "alice"}):
+        assert await status(f"UpdateKey?id={key['accessKeyId']}", body) == 400
+
+    bucket = await port.lone.bucket()
+    tag = {"Key": "kind", "Value": "log"}
+    rule = {"ID": "a", "Status": "Enabled", "Filter": {"Tag": tag}, "Expiration": {"Days": "3"}}
+    path = f"UpdateBucket?id={bucket}"
+    assert await status(path, {"lifecycleRules": [rule | {"Filter": {"Suffix": ".log"}}]}) == 400
+    assert await status(path, {"lifecycleRules": [rule]}) == 200
+    (stored,) = (await port.lone.do("GetBucketInfo", {"id": bucket}))["lifecycleRules"]
+    assert stored == rule | {"Filter": {"Tag": [tag]}, "Expiration": {"Days": 3}}

@@ -156,7 +156,7 @@ class GetBucketVersionUsageParameters(TypedDict):
 
     bucketId: str
     """The bucket's id"""
-    after: NotRequired[str | None]
+    after: NotRequired[str]
     """The value of `next` in the previous response"""
 
 
