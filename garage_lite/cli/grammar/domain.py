@@ -11,6 +11,7 @@ COMMANDS: Final = (
         "domain status",
         "Show this node's domain and its certificates",
         fails_if="something has failed",
+        shows=True,
         run="remote.domain:status",
     ),
     command(
@@ -30,6 +31,11 @@ COMMANDS: Final = (
         ),
         value_option("--acme-ca", "FILE", "Root certificate of that server, as PEM"),
         _NO_WAIT,
+        shows=True,
+        examples=(
+            "example.org --email me@example.org --accept-terms",
+            "--dns cloudflare --dns-credentials cloudflare.env",
+        ),
         run="remote.domain:set_domain",
     ),
     command(
@@ -37,6 +43,7 @@ COMMANDS: Final = (
         "Retry the certificates that have failed",
         flag("--force", "Also renew certificates that are not due yet"),
         _NO_WAIT,
+        shows=True,
         run="remote.domain:renew",
     ),
     command(
@@ -48,6 +55,7 @@ COMMANDS: Final = (
     command(
         "domain providers",
         "List the DNS providers that the installed lego can use",
+        shows=True,
         run="remote.domain:providers",
     ),
 )

@@ -7,7 +7,9 @@ from garage_lite.cli.shell.command import Positional, command, value_option
 COMMANDS: Final = (
     command(
         "dynamic-dns status",
-        "Show this node's dynamic DNS name; exit code 1 if its updates fail",
+        "Show this node's dynamic DNS name",
+        fails_if="its updates fail",
+        shows=True,
         run="remote.dynamic_dns:status",
     ),
     command(
@@ -20,6 +22,8 @@ COMMANDS: Final = (
         value_option("--secret-file", "FILE", "File with the password or token, or - for stdin"),
         value_option("--check-url", "URL", "Page that shows your public IPv4 address"),
         value_option("--ipv6", "on|off", "Also publish this machine's IPv6 address [on]"),
+        shows=True,
+        examples=("example.duckdns.org --secret-file token.txt", "--ipv6 off"),
         run="remote.dynamic_dns:set_name",
     ),
     command(

@@ -25,6 +25,8 @@ COMMANDS: Final = (
         value_option("--region", "REGION", "Region of the source [detected]"),
         value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format"),
         flag("--detach", "Return once the import has started"),
+        shows=True,
+        examples=("http://old-nas:9000", "https://s3.example.org --bucket photos --versions"),
         run="remote.imports:start",
     ),
     command(
@@ -33,6 +35,8 @@ COMMANDS: Final = (
         Positional("ID", "Id of an earlier import, or its prefix", required=False),
         flag("--list", "List the recent imports and their progress instead"),
         flag("--cancel", "Stop the running import"),
+        shows=True,
+        examples=("--list",),
         run="remote.imports:status",
     ),
 )

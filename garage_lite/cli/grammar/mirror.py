@@ -32,6 +32,11 @@ COMMANDS: Final = (
         ),
         value_option("--name", "NAME", "Name of the mirror [the bucket's]"),
         *_OPTIONS,
+        shows=True,
+        examples=(
+            "photos https://s3.example.org/photos-copy --every 1d",
+            'photos https://s3.example.org --bandwidth "500K 08:00-23:00"',
+        ),
         run="remote.mirror:add",
     ),
     command(
@@ -43,6 +48,8 @@ COMMANDS: Final = (
         flag("--credentials", "Replace the key, from the environment or a prompt"),
         flag("--pause", "Stop copying"),
         flag("--resume", "Continue copying"),
+        shows=True,
+        examples=("photos --every 6h", "photos --pause"),
         run="remote.mirror:change",
     ),
     command(
@@ -50,6 +57,8 @@ COMMANDS: Final = (
         "Run a mirror now and wait for it",
         _NAME,
         fails_if="the run fails",
+        shows=True,
+        examples=("photos",),
         run="remote.mirror:run",
     ),
     command(
@@ -57,6 +66,7 @@ COMMANDS: Final = (
         "Show this node's mirrors, or the report of one",
         Positional("NAME", "Name of a mirror", required=False),
         fails_if="a mirror failed or is behind",
+        shows=True,
         run="remote.mirror:status",
     ),
     command(

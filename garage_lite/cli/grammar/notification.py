@@ -11,6 +11,7 @@ COMMANDS: Final = (
     command(
         "notification targets",
         "List the webhooks that can receive events",
+        shows=True,
         run="remote.notifications:list_targets",
     ),
     command(
@@ -19,6 +20,8 @@ COMMANDS: Final = (
         _TARGET,
         Positional("URL", "The http or https URL to post events to"),
         value_option("--token-file", "FILE", "File with a bearer token, or - for stdin"),
+        shows=True,
+        examples=("indexer https://indexer.example.org/events --token-file token.txt",),
         run="remote.notifications:set_target",
     ),
     command(
@@ -26,6 +29,7 @@ COMMANDS: Final = (
         "Send a test message to a webhook",
         _TARGET,
         fails_if="the message is not accepted",
+        examples=("indexer",),
         run="remote.notifications:send_test",
     ),
     command(
@@ -39,6 +43,8 @@ COMMANDS: Final = (
         "notification rules",
         "List the notification rules of a bucket",
         BUCKET,
+        shows=True,
+        examples=("photos",),
         run="remote.notifications:list_rules",
     ),
     command(
@@ -55,6 +61,8 @@ COMMANDS: Final = (
         value_option("--prefix", "TEXT", "Only keys that start with this text"),
         value_option("--suffix", "TEXT", "Only keys that end with this text"),
         value_option("--id", "ID", "Id of the rule [random]"),
+        shows=True,
+        examples=("photos indexer --event created --suffix .jpg",),
         run="remote.notifications:add_rule",
     ),
     command(
@@ -62,11 +70,13 @@ COMMANDS: Final = (
         "Remove a notification rule from a bucket",
         BUCKET,
         Positional("ID", "Id of the rule"),
+        shows=True,
         run="remote.notifications:remove_rule",
     ),
     command(
         "notification status",
         "Show the events queued for delivery on each node",
+        shows=True,
         run="remote.notifications:status",
     ),
 )

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.tables import or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import printable
+from garage_lite.web.admin.api import ops
 from garage_lite.web.i18n import translate
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.updates import UpdateStatus
 
 
 async def status(context: Context, api: Api) -> int:
-    return _print_status(await api.untyped_on_node("GetUpdateStatus"))
+    return _print_status(context, await api.on_node(ops.GetUpdateStatus()))
 
 
 async def set_mode(context: Context, api: Api) -> int:
-    body = {"mode": context.values["mode"]}
-    found = await api.untyped_on_nodes("SetUpdateSettings", context.values["all_nodes"], body)
+    call = ops.SetUpdateSettings({"mode": context.values["mode"]})
+    found = await api.on_nodes(call, context.values["all_nodes"])
     for node, each in found["success"].items():
         print(f"{node[:16]}: {translate('en', 'update.mode_' + each['mode'])}")
     for node, error in found["error"].items():
@@ -27,53 +31,54 @@ async def set_mode(context: Context, api: Api) -> int:
 
 
 async def check(context: Context, api: Api) -> int:
-    return _print_status(await _checked(api))
+    return _print_status(context, await _checked(api))
 
 
 async def install(context: Context, api: Api) -> int:
-    before = await api.untyped_on_node("GetUpdateStatus")
+    before = await api.on_node(ops.GetUpdateStatus())
     found = await _checked(api)
     # The error may also be that of an earlier download, which the owner is now repeating.
     has_failed = found["error"] and found["checkedAt"] == before["checkedAt"]
     if has_failed or found["available"] is None:
-        return _print_status(found)
+        return _print_status(context, found)
     version = found["available"]["version"]
-    await api.untyped_on_node(
-        "InstallUpdate", {"version": version, "noWayBack": context.values["no_way_back"]}
+    await api.on_node(
+        ops.InstallUpdate({"version": version, "noWayBack": context.values["no_way_back"]})
     )
     print(f"The node will install version {version}. See `garage-lite auto-update status`.")
     return 0
 
 
-async def _checked(api: Api) -> Any:
+async def _checked(api: Api) -> UpdateStatus:
+    first = await api.on_node(ops.CheckForUpdate())
     return await follow(
-        await api.untyped_on_node("CheckForUpdate"),
+        first,
         lambda found: found["checking"],
-        lambda _: api.untyped_on_node("GetUpdateStatus"),
+        lambda _: api.on_node(ops.GetUpdateStatus()),
     )
 
 
-def _print_status(found: dict[str, Any]) -> int:
-    release = found["available"] or {}
+def _print_status(context: Context, found: UpdateStatus) -> int:
+    context.json.show(found)
+    release, failed = found["available"], found["failed"]
     print_table(
         [
             ("Version:", found["version"]),
             ("Mode:", found["mode"]),
             ("Releases:", found["releaseUrl"] or "not available to this installation"),
             ("Checked:", or_dash(found["checkedAt"])),
-            ("Newer version:", or_dash(release.get("version"))),
+            ("Newer version:", or_dash(release and release["version"])),
         ]
     )
-    if release.get("needsConfirmation"):
+    if release and release["needsConfirmation"]:
         print(translate("en", "update.needs_confirmation"))
     if found["waitingFor"]:
         print(translate("en", f"update.wait_{found['waitingFor']}"))
     elif found["updating"]:
         print(translate("en", "update.running"))
-    failed = found["failed"]
-    is_replaced = failed and release and failed["version"] != release["version"]
-    failed = failed and not is_replaced and translate("en", "update.not_again", **failed)
-    errors = list(filter(None, (failed, release.get("refusal"), found["error"])))
+    errors = list(filter(None, (release["refusal"] if release else None, found["error"])))
+    if failed and not (release and failed["version"] != release["version"]):
+        errors.insert(0, translate("en", "update.not_again", **failed))
     for error in errors:
         print_error(printable(error))
     return 1 if errors else 0

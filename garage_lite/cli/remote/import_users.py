@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from garage_lite.cli.shell.context import Api, CommandFailed
 from garage_lite.cli.shell.inputs import read_file
@@ -14,11 +14,24 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.provisioning.applying import Applier
 from garage_lite.services.provisioning.declaration import Declaration
 from garage_lite.services.provisioning.minio_archive import ARCHIVE_BYTES_MAX, read_archive
+from garage_lite.web.admin.api import ops
 
-_SOURCE = ("url", "caCertificate", "accessKeyId", "secretAccessKey", "sessionToken", "region")
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.imports import ListImportSourceBucketsRequest, StartImportRequest
 
 
-def _read(path: str, request: dict[str, Any]) -> Declaration:
+class ImportedUsers(TypedDict):
+    """The member `users` of `import --json`."""
+
+    changes: list[str]
+    notes: list[str]
+    warnings: list[str]
+    """What was left as it was."""
+    problems: list[str]
+    """The users and policies that differ from the source's."""
+
+
+def _read(path: str, request: StartImportRequest) -> Declaration:
     content = read_file(path, ARCHIVE_BYTES_MAX + 1, "--users: cannot read", stdin=True)
     key = trim(request["accessKeyId"]), trim(request["secretAccessKey"])
     try:
@@ -27,39 +40,50 @@ def _read(path: str, request: dict[str, Any]) -> Declaration:
         raise CommandFailed(f"--users: {error.message}") from error
 
 
-async def _source_buckets(api: Api, request: dict[str, Any]) -> list[str]:
-    source = {name: request[name] for name in _SOURCE if name in request}
-    names = list(
-        (await api.call_by_name("ListImportSourceBuckets", source, named=False))["buckets"]
-    )
-    if unknown := [each for each in request["buckets"] if each not in names]:
+async def _source_buckets(api: Api, request: StartImportRequest) -> list[str]:
+    source: ListImportSourceBucketsRequest = {
+        "url": request["url"],
+        "caCertificate": request["caCertificate"],
+        "accessKeyId": request["accessKeyId"],
+        "secretAccessKey": request["secretAccessKey"],
+        "region": request["region"],
+    }
+    if "sessionToken" in request:
+        source["sessionToken"] = request["sessionToken"]
+    names = (await api.call(ops.ListImportSourceBuckets(source), named=False))["buckets"]
+    if unknown := [each for each in request["buckets"] or () if each not in names]:
         raise CommandFailed(f"The source does not list the bucket {printable(unknown[0])}.")
     return names
 
 
-async def import_users(api: Api, path: str, request: dict[str, Any]) -> bool:
-    """Print what was done, and return whether everything was imported."""
+async def import_users(api: Api, path: str, request: StartImportRequest) -> ImportedUsers:
+    """Print and return what was done."""
     wanted = _read(path, request)
     applier = Applier(partial(_call, api), await _source_buckets(api, request))
     await applier.run(wanted)
-    lines = applier.changes or ["Nothing was changed."]
+    notes = []
     if wanted.keys:
-        lines.append(
+        notes.append(
             f"{wanted.keys[0].id} is not in the archive, so it counts as MinIO's root user."
         )
     if applier.withheld:
         names = ", ".join(sorted(applier.withheld))
-        lines.append(f"A Deny keeps them out of the buckets that the source does not have: {names}")
+        notes.append(f"A Deny keeps them out of the buckets that the source does not have: {names}")
     if any("admin:" in str(user.policy) for user in wanted.users):
-        lines.append(
+        notes.append(
             "MinIO's admin: actions have no effect. To make an administrator, run"
             " `garage-lite account allow NAME --admin`."
         )
-    print_list("USERS", lines)
+    print_list("USERS", (applier.changes or ["Nothing was changed."]) + notes)
     print_list("LEFT AS IT WAS", applier.warnings)
     print_list("USERS AND POLICIES THAT DIFFER", applier.problems)
     print()
-    return not applier.problems
+    return {
+        "changes": applier.changes,
+        "notes": notes,
+        "warnings": applier.warnings,
+        "problems": applier.problems,
+    }
 
 
 async def _call(api: Api, operation: str, parameters: Any) -> Any:

@@ -6,17 +6,21 @@ import asyncio
 import getpass
 import sys
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.import_users import import_users
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
-from garage_lite.cli.shell.inputs import read_certificate
+from garage_lite.cli.shell.inputs import ask, read_certificate
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_list, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.imports import ImportReport, ImportSummary, StartImportRequest
 
 _FOLLOW: Final = "garage-lite import-status"
 _RETRY: Final = (
@@ -25,13 +29,11 @@ _RETRY: Final = (
 )
 _RESOLVE: Final = "Repeating the import will not help until you resolve the causes named above."
 
-Job = dict[str, Any]
-
 
 def start(context: Context) -> None:
     """The prompts come before the event loop starts, so that Ctrl-C interrupts them."""
     values = context.values
-    request = {
+    request: StartImportRequest = {
         "url": values["url"],
         "caCertificate": read_certificate(values["ca_cert"], "--ca-cert: ", "cannot read"),
         "accessKeyId": _credential(context, "SOURCE_ACCESS_KEY_ID", "access key ID", shown=True),
@@ -51,11 +53,11 @@ def start(context: Context) -> None:
     asyncio.run(with_node(partial(_start, request), context))
 
 
-async def _start(request: dict[str, Any], context: Context, api: Api) -> None:
+async def _start(request: StartImportRequest, context: Context, api: Api) -> None:
     path = context.values["users"]
     try:
-        has_all_users = path is None or await import_users(api, path, request)
-        job = await api.call_by_name("StartImport", request, named=False)
+        users = None if path is None else await import_users(api, path, request)
+        job = await api.call(ops.StartImport(request), named=False)
     except CommandFailed as error:
         cause = str(error).removeprefix("InvalidRequest (400): ")
         raise CommandFailed(f"The import was not started. {cause}") from error
@@ -63,8 +65,11 @@ async def _start(request: dict[str, Any], context: Context, api: Api) -> None:
     if context.values["detach"]:
         print(f"\nThe node runs the import. To follow it, run: {_FOLLOW}")
     else:
-        _check_outcome(await _follow(api, job))
-    if not has_all_users:
+        job = await _follow(api, job)
+    context.json.show(job if users is None else {**job, "users": users})
+    if not context.values["detach"]:
+        _check_outcome(job)
+    if users is not None and users["problems"]:
         raise CommandFailed("Some users or policies differ from the source's. See the list above.")
 
 
@@ -72,8 +77,9 @@ async def status(context: Context, api: Api) -> None:
     values = context.values
     if values["list"] and (values["cancel"] or values["id"]):
         raise CommandFailed("--list takes neither an id nor --cancel.")
-    jobs: list[Job] = await api.call_by_name("ListImports")
+    jobs = await api.call(ops.ListImports())
     if values["list"]:
+        context.json.show(jobs)
         rows = [
             (job["id"], format_time(job["startedAt"]), job["url"], _state(job), _progress(job))
             for job in jobs
@@ -87,11 +93,11 @@ async def status(context: Context, api: Api) -> None:
         raise CommandFailed("Several imports have an id with that prefix.")
     if values["cancel"] and jobs[0]["state"] != "running":
         raise CommandFailed("That import is not running.")
-    job = await api.call_by_name(
-        "CancelImport" if values["cancel"] else "GetImport", {"id": jobs[0]["id"]}
-    )
+    operation = ops.CancelImport if values["cancel"] else ops.GetImport
+    job = await api.call(operation({"id": jobs[0]["id"]}))
     _print_header(job)
     job = await _follow(api, job)
+    context.json.show(job)
     if job["state"] == "canceled" and values["cancel"]:
         print("\nThe import was canceled. The objects already copied are kept.")
     else:
@@ -104,12 +110,12 @@ def _credential(context: Context, variable: str, what: str, *, shown: bool = Fal
     if not sys.stdin.isatty():
         raise CommandFailed(f"Set {variable} to the source's {what}.")
     try:
-        return (input if shown else getpass.getpass)(f"The source's {what}: ")
+        return (ask if shown else getpass.getpass)(f"The source's {what}: ")
     except EOFError:
         raise CommandFailed(f"No {what} was given.") from None
 
 
-def _print_header(job: Job) -> None:
+def _print_header(job: ImportReport) -> None:
     print("==== IMPORT ====")
     print_table(
         [
@@ -121,21 +127,20 @@ def _print_header(job: Job) -> None:
     )
 
 
-async def _follow(api: Api, job: Job) -> Job:
+async def _follow(api: Api, first: ImportReport) -> ImportReport:
     """Show an import's progress until it ends. Print its report and return its final state."""
 
-    async def refresh(job: Job) -> Job:
-        for found in await api.call_by_name("ListImports"):
-            if found["id"] == job["id"]:
-                # The list omits the report.
-                is_over = found["state"] != "running"
-                return dict(
-                    await api.call_by_name("GetImport", {"id": job["id"]}) if is_over else found
-                )
+    async def refresh(job: ImportReport) -> ImportReport:
+        for found in await api.call(ops.ListImports()):
+            if found["id"] != job["id"]:
+                continue
+            if found["state"] != "running":
+                return await api.call(ops.GetImport({"id": job["id"]}))
+            return {**job, **found}  # The list omits the report.
         raise CommandFailed("The node no longer knows this import.")
 
     job = await follow(
-        job,
+        first,
         lambda job: job["state"] == "running",
         refresh,
         lambda job: _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else ""),
@@ -148,17 +153,16 @@ async def _follow(api: Api, job: Job) -> Job:
     return job
 
 
-def _state(job: Job) -> str:
-    state: str = job["state"]
-    return "incomplete" if state == "finished" and not job["complete"] else state
+def _state(job: ImportSummary) -> str:
+    return "incomplete" if job["state"] == "finished" and not job["complete"] else job["state"]
 
 
-def _progress(job: Job) -> str:
+def _progress(job: ImportSummary) -> str:
     counts = job["counts"]
     parts = [f"{format_count(counts['done'], 'object')}", format_size(counts["doneBytes"])]
     if counts["total"] is not None:
         parts[0] = f"{counts['done']} of {format_count(counts['total'], 'object')}"
-        parts[1] += f" of {format_size(counts['totalBytes'])}"
+        parts[1] += f" of {format_size(counts['totalBytes'] or 0)}"
     if missed := counts["failed"] + counts["conflicts"]:
         parts.append(f"{missed} not copied")
     if job["bytesPerSecond"] is not None:
@@ -168,12 +172,12 @@ def _progress(job: Job) -> str:
     return ", ".join(parts)
 
 
-def _print_report(job: Job) -> None:
+def _print_report(job: ImportReport) -> None:
     rows: list[Row] = [("Bucket", "State", "Copied", "Size", "Unchanged", "Conflicts", "Failed")]
     for bucket in job["buckets"]:
         counts = bucket["counts"]
         state = "not started" if bucket["state"] == "waiting" else bucket["state"]
-        others = (str(counts[name]) for name in ("unchanged", "conflicts", "failed"))
+        others = map(str, (counts["unchanged"], counts["conflicts"], counts["failed"]))
         size = format_size(counts["copiedBytes"])
         rows.append((bucket["name"], state, str(counts["copied"]), size, *others))
     print()
@@ -204,7 +208,7 @@ def _print_report(job: Job) -> None:
     print_list("NOT COPIED", missed)
 
 
-def _check_outcome(job: Job) -> None:
+def _check_outcome(job: ImportReport) -> None:
     """Raise CommandFailed if anything was not copied."""
     counts = job["counts"]
     if job["complete"]:

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import decode_or_guess, printable, trim
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.notifications import (
+        AddNotificationRuleRequest,
+        NotificationRule,
+        NotificationTarget,
+    )
 
 _EVENTS: Final = {
     "created": "s3:ObjectCreated:*",
@@ -19,10 +27,12 @@ _TOKEN_FILE_BYTES_MAX: Final = 8192
 
 
 async def list_targets(context: Context, api: Api) -> None:
-    _print_targets(await api.call_by_name("ListNotificationTargets"))
+    targets = await api.call(ops.ListNotificationTargets())
+    context.json.show(targets)
+    _print_targets(targets)
 
 
-def _print_targets(targets: list[dict[str, Any]]) -> None:
+def _print_targets(targets: list[NotificationTarget]) -> None:
     rows: list[Row] = [("Name", "Server", "Token", "ARN", "Buckets")]
     for each in targets:
         token, buckets = "yes" if each["hasToken"] else "no", ", ".join(each["buckets"])
@@ -33,8 +43,12 @@ def _print_targets(targets: list[dict[str, Any]]) -> None:
 async def set_target(context: Context, api: Api) -> None:
     values = context.values
     token = None if values["token_file"] is None else _read_token(values["token_file"])
-    target = {"name": values["target"], "url": values["url"], "token": token}
-    _print_targets([await api.call_by_name("SetNotificationTarget", target)])
+    call = ops.SetNotificationTarget(
+        {"name": values["target"], "url": values["url"], "token": token}
+    )
+    target = await api.call(call)
+    context.json.show(target)
+    _print_targets([target])
 
 
 def _read_token(path: str) -> str:
@@ -46,7 +60,7 @@ def _read_token(path: str) -> str:
 
 
 async def send_test(context: Context, api: Api) -> None:
-    result = await api.call_by_name("TestNotificationTarget", {"name": context.values["target"]})
+    result = await api.call(ops.TestNotificationTarget({"name": context.values["target"]}))
     if result["error"] is not None:
         raise CommandFailed(f"The test message was not delivered: {result['error']}")
     print("The target accepted the test message.")
@@ -54,31 +68,39 @@ async def send_test(context: Context, api: Api) -> None:
 
 async def delete_target(context: Context, api: Api) -> None:
     context.require_yes("Add --yes to delete the target and drop the events queued for it.")
-    await api.call_by_name("DeleteNotificationTarget", {"name": context.values["target"]})
+    await api.call(ops.DeleteNotificationTarget({"name": context.values["target"]}))
     print("The target was deleted.")
 
 
 async def list_rules(context: Context, api: Api) -> None:
-    await _call_on_bucket(context, api, "ListNotificationRules", {})
+    bucket = await api.find_bucket(context.values["bucket"])
+    _print_rules(context, await api.call(ops.ListNotificationRules({"bucketId": bucket["id"]})))
 
 
 async def add_rule(context: Context, api: Api) -> None:
     values = context.values
     names = [name.strip() for each in values["event"] or _EVENTS for name in each.split(",")]
-    events = [_EVENTS.get(name.lower(), "s3:" + name.removeprefix("s3:")) for name in names]
-    rule = {name: values[name] for name in ("target", "id", "prefix", "suffix")}
-    await _call_on_bucket(context, api, "AddNotificationRule", {**rule, "events": events})
+    request: AddNotificationRuleRequest = {
+        "bucketId": (await api.find_bucket(values["bucket"]))["id"],
+        "target": values["target"],
+        "id": values["id"],
+        "prefix": values["prefix"],
+        "suffix": values["suffix"],
+        "events": [_EVENTS.get(name.lower(), "s3:" + name.removeprefix("s3:")) for name in names],
+    }
+    _print_rules(context, await api.call(ops.AddNotificationRule(request)))
 
 
 async def remove_rule(context: Context, api: Api) -> None:
-    await _call_on_bucket(context, api, "RemoveNotificationRule", {"id": context.values["id"]})
+    bucket = await api.find_bucket(context.values["bucket"])
+    call = ops.RemoveNotificationRule({"bucketId": bucket["id"], "id": context.values["id"]})
+    _print_rules(context, await api.call(call))
 
 
-async def _call_on_bucket(context: Context, api: Api, name: str, fields: dict[str, Any]) -> None:
-    """Call an operation on the bucket's rules, and print the rules that it returns."""
-    bucket = await api.untyped_find_bucket(context.values["bucket"])
+def _print_rules(context: Context, rules: list[NotificationRule]) -> None:
+    context.json.show(rules)
     rows: list[Row] = [("ID", "Target", "Prefix", "Suffix", "Events")]
-    for rule in await api.call_by_name(name, {"bucketId": bucket["id"], **fields}):
+    for rule in rules:
         filters = rule["prefix"] or "-", rule["suffix"] or "-"
         rows.append((rule["id"], rule["target"], *filters, ", ".join(rule["events"])))
     print_table(rows)
@@ -86,7 +108,8 @@ async def _call_on_bucket(context: Context, api: Api, name: str, fields: dict[st
 
 async def status(context: Context, api: Api) -> int:
     """Print the queues of all nodes. The exit code is 1 if a node did not respond."""
-    responses = await api.untyped_on_nodes("GetNotificationQueues", True)
+    responses = await api.on_nodes(ops.GetNotificationQueues(), True)
+    context.json.show(responses)
     nodes = sorted(responses["success"].items())
     rows: list[Row] = [("Node", "Target", "Queued", "Oldest", "Last error")]
     for node, response in nodes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from contextlib import redirect_stdout
 from typing import Final, TypeVar
 
 from garage_lite.cli.shell.context import CommandFailed
@@ -34,6 +35,12 @@ def read_file(path: str, size: int, failure: str = "Can't read", *, stdin: bool 
             return file.read(size)
     except OSError as error:
         raise CommandFailed(f"{failure} {path}: {error.strerror}") from error
+
+
+def ask(question: str) -> str:
+    """Read a line. The question goes to standard error, so that it shows with `--json` too."""
+    with redirect_stdout(sys.stderr):
+        return input(question)
 
 
 def parse_switch(option: str, text: str | None) -> bool | None:

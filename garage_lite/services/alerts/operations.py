@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import NodeError
@@ -24,14 +24,27 @@ from garage_lite.core.text.coded import coded
 from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
 from garage_lite.services.alerts.dispatcher import DISPATCHER, FAILURE_KINDS
 from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent, ping
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import sample_message
 from garage_lite.web.admin.handlers.health_probes import ALERTS, display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.errors import Malformed, bad_request
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.alerts import (
+        AlertHeartbeat,
+        AlertHeartbeatRequest,
+        AlertMail,
+        AlertMailRequest,
+        AlertSettings,
+        AlertWebhookRequest,
+        SendTestHeartbeatResponse,
+        SentAlert,
+        UpdateAlertSettingsRequest,
+    )
 
 log = logging.getLogger(__name__)
 
@@ -46,28 +59,31 @@ _ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
 _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 
-@untyped_reads("GetAlertSettings", refresh=False)
-async def get_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetAlertSettings, refresh=False)
+async def get_alert_settings(context: AdminContext, request: None) -> AlertSettings:
     return _settings_json(context)
 
 
-@untyped_changes("UpdateAlertSettings", password=False, refresh=False)
-async def update_alert_settings(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.UpdateAlertSettings, password=False, refresh=False)
+async def update_alert_settings(
+    context: AdminContext, request: UpdateAlertSettingsRequest
+) -> AlertSettings:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
     channel or the heartbeat removes it."""
-    language = fields.optional_text("language")
+    language = request.get("language")
     if language not in (None, *LANGUAGES):
         raise bad_request(f"language must be one of {', '.join(LANGUAGES)}")
-    away = fields.optional_number("awaySeconds")
+    away = request.get("awaySeconds")
     if away is not None and not 1 <= away <= AWAY_SECONDS_MAX:
         raise bad_request(f"awaySeconds must be from 1 to {AWAY_SECONDS_MAX}")
     stored = context.catalog.setting(ALERTS) or {}
-    webhook = fields.inner("webhook", lambda inner: _webhook(inner, stored.get("webhook") or {}))
-    mail_config = fields.inner("mail", lambda inner: _mail(inner, stored.get("mail") or {}))
-    heartbeat = fields.inner("heartbeat", lambda inner: _heartbeat(inner, context))
-    fields.end()
-    changes = {"language": language, "awaySeconds": away, "webhook": webhook, "mail": mail_config}
-    changes["heartbeat"] = heartbeat
+    changes: dict[str, object] = {"language": language, "awaySeconds": away}
+    if (webhook := request.get("webhook")) is not None:
+        changes["webhook"] = _webhook(webhook, stored.get("webhook") or {})
+    if (mail := request.get("mail")) is not None:
+        changes["mail"] = _mail(mail, stored.get("mail") or {})
+    if (heartbeat := request.get("heartbeat")) is not None:
+        changes["heartbeat"] = _heartbeat(heartbeat, context)
 
     def changed(before: Any) -> Any:
         after = {**(before or {}), **{key: new for key, new in changes.items() if new is not None}}
@@ -80,14 +96,14 @@ async def update_alert_settings(context: AdminContext, fields: AdminFields) -> A
     return _settings_json(context)
 
 
-@untyped_changes("SendTestAlert", body=Body.NONE, password=False, refresh=False)
-async def send_test_alert(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SendTestAlert, body=Body.NONE, password=False, refresh=False)
+async def send_test_alert(context: AdminContext, request: None) -> list[SentAlert]:
     """Send a test alert on every configured channel, and return the result of each."""
     current, dispatcher = destinations(context), context.services.find(DISPATCHER)
     name = display_name(context, context.facts.node)
     message = sample_message(current.language, current.cluster, context.facts.hostname, name)
 
-    async def test(channel: str) -> dict[str, Any]:
+    async def test(channel: str) -> SentAlert:
         failure = None
         try:
             await current.send(channel, message)
@@ -120,8 +136,8 @@ async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
         log.warning("The other nodes were not told of the test alert: %r", error)
 
 
-@untyped_changes("SendTestHeartbeat", body=Body.NONE, password=False, refresh=False)
-async def send_test_heartbeat(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SendTestHeartbeat, body=Body.NONE, password=False, refresh=False)
+async def send_test_heartbeat(context: AdminContext, request: None) -> SendTestHeartbeatResponse:
     """Send one heartbeat from this node, and return the result."""
     if (url := heartbeat_url(context)) is None:
         raise bad_request(coded("heartbeat.not_set", "No heartbeat is set up."))
@@ -169,24 +185,35 @@ def destinations(context: AdminContext) -> Destinations:
     )
 
 
-def _settings_json(context: AdminContext) -> dict[str, Any]:
+def _settings_json(context: AdminContext) -> AlertSettings:
     stored = context.catalog.setting(ALERTS) or {}
-    webhook, mail_config = stored.get("webhook"), stored.get("mail")
+    webhook, mail = stored.get("webhook"), stored.get("mail")
     return {
         "language": language(context),
         "awaySeconds": stored.get("awaySeconds", AWAY_SECONDS),
-        "webhook": webhook
-        and {"host": urlsplit(webhook["url"]).hostname, "plain": webhook["plain"]},
-        "mail": mail_config
-        and {
-            **{key: value for key, value in mail_config.items() if key != "password"},
-            "hasPassword": bool(mail_config["password"]),
-        },
+        "webhook": {"host": _host(webhook["url"]), "plain": webhook["plain"]} if webhook else None,
+        "mail": _mail_json(mail) if mail else None,
         "heartbeat": _heartbeat_json(context),
     }
 
 
-def _heartbeat_json(context: AdminContext) -> dict[str, Any] | None:
+def _host(url: str) -> str:
+    return urlsplit(url).hostname or ""
+
+
+def _mail_json(stored: Mapping[str, Any]) -> AlertMail:
+    return {
+        "host": stored["host"],
+        "port": stored["port"],
+        "security": stored["security"],
+        "user": stored["user"],
+        "sender": stored["sender"],
+        "to": stored["to"],
+        "hasPassword": bool(stored["password"]),
+    }
+
+
+def _heartbeat_json(context: AdminContext) -> AlertHeartbeat | None:
     if (url := heartbeat_url(context)) is None:
         return None
     sender = heartbeat_sender(context)
@@ -196,26 +223,43 @@ def _heartbeat_json(context: AdminContext) -> dict[str, Any] | None:
         begun = still_open(EventLog(context.settings, sender.hex()).events()).get(key)
         error = None if begun is None else begun.about.detail.get("reason")
     return {
-        "host": urlsplit(url).hostname,
+        "host": _host(url),
         "intervalSeconds": HEARTBEAT_SECONDS,
         "sender": display_name(context, sender) or sender.hex()[:16],
         "error": error,
     }
 
 
-def _webhook(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
-    if fields.flag("remove"):
+def _removes(
+    request: AlertWebhookRequest | AlertMailRequest | AlertHeartbeatRequest, what: str
+) -> bool:
+    """Return whether `remove` is set. Raises Malformed if a setting comes with it."""
+    if not request.get("remove"):
+        return False
+    if names := ", ".join(sorted(request.keys() - {"remove"})):
+        raise Malformed(f"{what} has unknown fields: {names}")
+    return True
+
+
+def _required(value: str | None, what: str, name: str) -> str:
+    if value is None:
+        raise Malformed(f"{what} is missing the field `{name}`")
+    return value
+
+
+def _webhook(request: AlertWebhookRequest, before: dict[str, Any]) -> dict[str, Any]:
+    if _removes(request, "webhook"):
         return {}
-    url = fields.optional_text("url") or before.get("url", "")
+    url = request.get("url") or before.get("url", "")
     if not _is_web_address(url):
         raise bad_request("webhook.url must be an address that begins with https:// or http://")
-    return {"url": url, "plain": fields.flag("plain")}
+    return {"url": url, "plain": bool(request.get("plain"))}
 
 
-def _heartbeat(fields: AdminFields, context: AdminContext) -> dict[str, Any]:
-    if fields.flag("remove"):
+def _heartbeat(request: AlertHeartbeatRequest, context: AdminContext) -> dict[str, Any]:
+    if _removes(request, "heartbeat"):
         return {}
-    url = (fields.optional_text("url") or heartbeat_url(context) or "").strip()
+    url = (request.get("url") or heartbeat_url(context) or "").strip()
     if not _is_web_address(url):
         raise bad_request(
             coded(
@@ -234,18 +278,18 @@ def _is_web_address(url: str) -> bool:
         return False
 
 
-def _mail(fields: AdminFields, before: dict[str, Any]) -> dict[str, Any]:
-    if fields.flag("remove"):
+def _mail(request: AlertMailRequest, before: dict[str, Any]) -> dict[str, Any]:
+    if _removes(request, "mail"):
         return {}
-    security = fields.optional_text("security") or "starttls"
+    security = request.get("security") or "starttls"
     if security not in _SECURITY:
         raise bad_request(f"mail.security must be one of {', '.join(_SECURITY)}")
-    host, port = fields.text("host").strip(), fields.optional_number("port")
+    host, port = _required(request.get("host"), "mail", "host").strip(), request.get("port")
     if written := re.fullmatch(r"([^:]+|\[.+\]):([0-9]{1,5})", host):
         host, port = written[1].strip("[]"), int(written[2])
     port = port or _SECURITY[security]
-    user, password = fields.optional_text("user") or "", fields.optional_text("password")
-    sender, to = fields.text("sender"), fields.texts("to")
+    user, password = request.get("user") or "", request.get("password")
+    sender, to = _required(request.get("sender"), "mail", "sender"), request.get("to") or []
     if not _HOST.fullmatch(host) or host.count(":") == 1 or port > 65_535:
         raise bad_request("mail.host and mail.port must be a valid host name and port")
     if not 0 < len(to) <= RECEIVERS_MAX:

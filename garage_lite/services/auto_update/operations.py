@@ -3,39 +3,45 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite import __version__
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.auto_update.updater import Updater
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.auto_update.service import AutoUpdate
+    from garage_lite.web.admin.api.updates import (
+        LocalInstallUpdateRequest,
+        LocalSetUpdateSettingsRequest,
+        UpdateStatus,
+    )
 
 UPDATER: Final[ServiceKey[Updater]] = ServiceKey()
 AUTO_UPDATE: Final[ServiceKey[Lazy[AutoUpdate]]] = ServiceKey()
 
 
-@untyped_reads("GetUpdateStatus", "node", refresh=False, peer_seconds=5.0)
-async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetUpdateStatus, refresh=False, peer_seconds=5.0)
+async def get_status(context: AdminContext, request: None) -> UpdateStatus:
     """Other nodes call this too, before they restart for an update. It does not load the
     service."""
     return await _status(context)
 
 
-@untyped_changes("SetUpdateSettings", "node", password=False, refresh=False)
-async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
-    mode, offset = fields.text("mode").strip().lower(), fields.raw("utcOffsetMinutes")
-    fields.end()
+@changes(ops.SetUpdateSettings, password=False, refresh=False)
+async def set_settings(
+    context: AdminContext, request: LocalSetUpdateSettingsRequest
+) -> UpdateStatus:
+    mode, offset = request["mode"].strip().lower(), request.get("utcOffsetMinutes")
     if mode not in MODES:
         raise Malformed("The mode must be install, notify or off.")
-    if offset is not None and (type(offset) is not int or offset not in UTC_OFFSETS):
+    if offset is not None and offset not in UTC_OFFSETS:
         raise Malformed("utcOffsetMinutes must be a whole number from -720 to 840.")
     service = context.services.require(AUTO_UPDATE)
     if loaded := service.loaded if mode == "off" else await _service(context):
@@ -43,16 +49,15 @@ async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
     return await _status(context)
 
 
-@untyped_changes("CheckForUpdate", "node", body=Body.NONE, password=False, refresh=False)
-async def check(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.CheckForUpdate, body=Body.NONE, password=False, refresh=False)
+async def check(context: AdminContext, request: None) -> UpdateStatus:
     (await _service(context)).check_now()
     return await _status(context)
 
 
-@untyped_changes("InstallUpdate", "node", password=True, refresh=False)
-async def install(context: AdminContext, fields: AdminFields) -> Any:
-    version, no_way_back = fields.text("version").strip(), fields.flag("noWayBack")
-    fields.end()
+@changes(ops.InstallUpdate, password=True, refresh=False)
+async def install(context: AdminContext, request: LocalInstallUpdateRequest) -> UpdateStatus:
+    version, no_way_back = request["version"].strip(), bool(request.get("noWayBack"))
     (await _service(context)).install(version, no_way_back=no_way_back)
     return await _status(context)
 
@@ -62,19 +67,24 @@ async def _service(context: AdminContext) -> AutoUpdate:
     return await asyncio.shield(context.services.require(AUTO_UPDATE).get())
 
 
-async def _status(context: AdminContext) -> dict[str, Any]:
+async def _status(context: AdminContext) -> UpdateStatus:
     updater, service = context.services.require(UPDATER), context.services.require(AUTO_UPDATE)
     failed = await asyncio.to_thread(updater.last_failure)
     is_on_trial = context.features.is_on_trial(context.facts.node)
-    return {
+    found: UpdateStatus = {
         "version": __version__,
         "releaseUrl": key.RELEASE_URL if updater.finds_releases() else None,
         "updating": updater.lock.locked() or is_on_trial,
         "uptimeSecs": (context.clock.monotonic_us() - context.started_us) // 1_000_000,
         "backupRunning": context.backups is not None and context.backups.delays_update,
-        "failed": failed and {"version": failed[0], "why": failed[1]},
+        "failed": {"version": failed[0], "why": failed[1]} if failed else None,
         "mode": "off",
-        **dict.fromkeys(("checking", "requested"), False),
-        **dict.fromkeys(("utcOffsetMinutes", "checkedAt", "available", "waitingFor", "error")),
-        **(service.loaded.status() if service.loaded else {}),
+        "checking": False,
+        "requested": False,
+        "utcOffsetMinutes": None,
+        "checkedAt": None,
+        "available": None,
+        "waitingFor": None,
+        "error": None,
     }
+    return {**found, **service.loaded.status()} if service.loaded else found

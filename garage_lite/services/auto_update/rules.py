@@ -8,9 +8,9 @@ restarts gives no answer, and afterwards reports that it is updating until its t
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.manifest import (
@@ -21,6 +21,9 @@ from garage_lite.updates.manifest import (
     select_artifact,
     version_key,
 )
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.updates import UpdateStatus
 
 NIGHT_HOURS: Final = range(2, 5)
 PEER_UPTIME_SECONDS_MIN: Final = 300
@@ -68,7 +71,7 @@ def is_night(now_ms: int, utc_offset_ms: int) -> bool:
 
 
 def wait_for_peers(
-    statuses: Sequence[Mapping[str, Any]], errors: Sequence[str], version: str | None
+    statuses: Sequence[UpdateStatus], errors: Sequence[str], version: str | None
 ) -> Wait | None:
     """Judge the other nodes' responses to GetUpdateStatus. `version` must not have failed there.
 

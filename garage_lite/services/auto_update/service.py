@@ -7,7 +7,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 from garage_lite import __version__
 from garage_lite.core.errors import StorageFailed, UpdateLacksSpace, UpdateRefused
@@ -26,6 +26,23 @@ from garage_lite.updates.manifest import PROGRAM, InstalledVersion, read_header,
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.updates import UpdateStatusAvailable, UpdateStatusFailed
+
+    class ServiceStatus(TypedDict, total=False):
+        """The members of UpdateStatus that the service knows."""
+
+        mode: str
+        utcOffsetMinutes: int | None
+        checking: bool
+        checkedAt: str | None
+        requested: bool
+        error: str | None
+        failed: UpdateStatusFailed | None
+        waitingFor: str | None
+        available: UpdateStatusAvailable | None
+
 
 log = logging.getLogger(__name__)
 
@@ -124,9 +141,9 @@ class AutoUpdate:
         version, settings = self._release.version, self._settings
         return (version, INTERRUPTED) if settings.tried == version != settings.newest else None
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ServiceStatus:
         """Return the service's members of GetUpdateStatus."""
-        found: dict[str, Any] = {
+        found: ServiceStatus = {
             "mode": self._settings.mode,
             "utcOffsetMinutes": self._settings.utc_offset_minutes,
             "checking": self._is_checking,

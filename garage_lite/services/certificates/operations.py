@@ -8,32 +8,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import Malformed, bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import format_optional_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
 
 if TYPE_CHECKING:
     from garage_lite.services.certificates.diagnosis import DomainFinding, Observations
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.certificates.settings import HttpsSettings
+    from garage_lite.web.admin.api import certificates as api
 
 HTTPS: Final[ServiceKey[Lazy[HttpsService]]] = ServiceKey()
-_TEXTS: Final = {
-    "domain": "domain",
-    "email": "email",
-    "challenge": "challenge",
-    "dnsProvider": "dns_provider",
-    "dnsResolver": "dns_resolver",
-    "directoryUrl": "directory_url",
-    "caCertificate": "ca_certificate",
-}
-_FLAGS: Final = {
-    "acceptTerms": "accept_terms",
-    "dnsPropagationCheck": "dns_propagation_check",
-    "publicConsole": "public_console",
-}
 
 
 async def answer_peer(https: Lazy[HttpsService], request: RpcRequest) -> Any:
@@ -45,25 +33,30 @@ async def _service(context: AdminContext) -> HttpsService:
     return await asyncio.shield(context.services.require(HTTPS).get())
 
 
-@untyped_reads("GetHttpsStatus")
-async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetHttpsStatus)
+async def get_status(context: AdminContext, request: None) -> api.HttpsStatus:
     return await _status(context, await _service(context))
 
 
-@untyped_changes("SetHttpsSettings", password=False)
-async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetHttpsSettings, password=False)
+async def set_settings(
+    context: AdminContext, request: api.SetHttpsSettingsRequest
+) -> api.HttpsStatus:
     """Change the given settings and keep the others. Certificates follow in the background."""
-    changes: dict[str, Any] = {
-        **{name: fields.text(member) for member, name in _TEXTS.items() if fields.has(member)},
-        **{name: fields.flag(member) for member, name in _FLAGS.items() if fields.has(member)},
+    values = {
+        "domain": request.get("domain"),
+        "email": request.get("email"),
+        "challenge": request.get("challenge"),
+        "dns_provider": request.get("dnsProvider"),
+        "dns_resolver": request.get("dnsResolver"),
+        "directory_url": request.get("directoryUrl"),
+        "ca_certificate": request.get("caCertificate"),
+        "accept_terms": request.get("acceptTerms"),
+        "dns_propagation_check": request.get("dnsPropagationCheck"),
+        "public_console": request.get("publicConsole"),
+        "dns_credentials": request.get("dnsCredentials"),
     }
-    credentials = fields.raw("dnsCredentials")
-    fields.end()
-    if credentials is not None:
-        values = AdminFields(credentials, "dnsCredentials")
-        if not all(isinstance(name, str) for name in credentials):
-            raise Malformed("the names in dnsCredentials must be strings")
-        changes["dns_credentials"] = {name: values.text(name) for name in credentials}
+    changes = {name: value for name, value in values.items() if value is not None}
     service = await _service(context)
     # A caller that disconnects must not leave a change half done.
     await asyncio.shield(service.change(lambda old: _changed(old, changes)))
@@ -82,24 +75,39 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
     return replace(old, **changes)
 
 
-@untyped_changes("DeleteHttpsSettings", body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteHttpsSettings, body=Body.NONE, password=False, refresh=False)
+async def delete_settings(context: AdminContext, request: None) -> api.HttpsStatus:
     service = await _service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
 
-@untyped_changes("RenewCertificates", password=False)
-async def renew(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RenewCertificates, password=False)
+async def renew(context: AdminContext, request: api.RenewCertificatesRequest) -> api.HttpsStatus:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
-    force = fields.flag("force")
-    fields.end()
     service = await _service(context)
-    await asyncio.shield(service.retry(force=force))
+    await asyncio.shield(service.retry(force=bool(request.get("force"))))
     return await _status(context, service)
 
 
-async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any]:
+def _settings_json(settings: HttpsSettings) -> api.HttpsSettings:
+    return {
+        "domain": settings.domain,
+        "email": settings.email,
+        "challenge": settings.challenge,
+        "dnsProvider": settings.dns_provider or None,
+        "dnsResolver": settings.dns_resolver or None,
+        "directoryUrl": settings.directory_url,
+        "caCertificate": settings.ca_certificate or None,
+        "acceptTerms": settings.accept_terms,
+        "dnsPropagationCheck": settings.dns_propagation_check,
+        "publicConsole": settings.public_console,
+        "routerPorts": settings.router_ports,
+        "dnsCredentialNames": sorted(settings.dns_credentials),
+    }
+
+
+async def _status(context: AdminContext, service: HttpsService) -> api.HttpsStatus:
     from garage_lite.services.certificates.builds import DEBIAN
     from garage_lite.services.certificates.providers import PROVIDERS
 
@@ -107,14 +115,7 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
     build = await service.lego.build() or DEBIAN
     settings, now_ms = service.settings, context.clock.now_ms()
     return {
-        "settings": settings
-        and {
-            **{member: getattr(settings, name) or None for member, name in _TEXTS.items()},
-            **{member: getattr(settings, name) for member, name in _FLAGS.items()},
-            "email": settings.email,
-            "routerPorts": settings.router_ports,
-            "dnsCredentialNames": sorted(settings.dns_credentials),
-        },
+        "settings": None if settings is None else _settings_json(settings),
         "s3Url": service.s3_url(),
         "consoleUrl": service.console_url(),
         "websites": [
@@ -152,8 +153,10 @@ async def _status(context: AdminContext, service: HttpsService) -> dict[str, Any
     }
 
 
-@untyped_reads("CheckDomain", post=Body.WHOLE, refresh=False)
-async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.CheckDomain, post=Body.WHOLE, refresh=False)
+async def check_domain(
+    context: AdminContext, request: api.CheckDomainRequest
+) -> api.CheckDomainResponse:
     """Check a domain. No setting changes."""
     from garage_lite.services.certificates.diagnosis import (
         FORWARDING_HELPS,
@@ -163,8 +166,7 @@ async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
     )
     from garage_lite.services.certificates.settings import DNS_01, HTTP_01, parse_domain
 
-    text, challenge = fields.text("domain"), fields.optional_text("challenge") or HTTP_01
-    fields.end()
+    text, challenge = request["domain"], request.get("challenge") or HTTP_01
     if challenge not in (HTTP_01, DNS_01):
         raise bad_request(f"`challenge` must be {HTTP_01} or {DNS_01}")
     # The names below a domain are always served, so `*.example.org` asks for nothing more.
@@ -182,14 +184,17 @@ async def check_domain(context: AdminContext, fields: AdminFields) -> Any:
         "domain": domain,
         "verdict": verdict(findings).value,
         "findings": [_finding_json(finding, seen) for finding in findings],
-        "records": [record._asdict() for record in records(seen)],
+        "records": [
+            {"name": each.name, "type": each.type, "value": each.value, "optional": each.optional}
+            for each in records(seen)
+        ],
         "lanAddress": seen.lan_address,
         "canAskRouter": service.ports.forwarding.is_possible
         and any(finding.code in FORWARDING_HELPS for finding in findings),
     }
 
 
-def _finding_json(finding: DomainFinding, seen: Observations) -> dict[str, Any]:
+def _finding_json(finding: DomainFinding, seen: Observations) -> api.DomainFinding:
     message = translate(
         "en",
         f"domain.finding_{finding.code}",
@@ -209,16 +214,15 @@ def _finding_json(finding: DomainFinding, seen: Observations) -> dict[str, Any]:
     }
 
 
-@untyped_changes("SetRouterWebPorts", password=False, refresh=False)
-async def set_router_web_ports(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetRouterWebPorts, password=False, refresh=False)
+async def set_router_web_ports(
+    context: AdminContext, request: api.RouterWebPorts
+) -> api.RouterWebPorts:
     """Have the router forward the HTTP and HTTPS ports from now on, or no longer.
 
     This needs a domain, because only then is the console hidden from the internet on port 80.
     """
-    is_given, is_open = fields.has("open"), fields.flag("open")
-    fields.end()
-    if not is_given:
-        raise bad_request("the request is missing the field `open`")
+    is_open = request["open"]
     service = await _service(context)
     forwarding = service.ports.forwarding
     if service.settings is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, Literal
 
 from garage_lite.core.backoff import backoff
 
@@ -73,7 +73,7 @@ class CertificateRecord:
         verb = "expires" if self.is_valid(now_ms) else "expired"
         return f"The certificate for {name} {verb} on {day} and was not renewed. {self.error}"
 
-    def state(self, now_ms: int) -> str:
+    def state(self, now_ms: int) -> Literal["pending", "valid", "failed", "expired"]:
         if self.is_valid(now_ms):
             return "valid"
         if self.expires_ms:

@@ -3,56 +3,54 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.fields import AdminFields, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_optional_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.dynamic_dns.service import DynamicDns
+    from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
 
 DYNAMIC_DNS: Final[ServiceKey[Lazy[DynamicDns]]] = ServiceKey()
-_TEXTS: Final = {
-    "protocol": "protocol",
-    "name": "name",
-    "server": "server",
-    "username": "username",
-    "checkUrl": "check_url",
-}
 
 
-@untyped_reads("GetDynamicDns", refresh=False)
-async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetDynamicDns, refresh=False)
+async def get_status(context: AdminContext, request: None) -> DynamicDnsStatus:
     return _status(context, await asyncio.shield(context.services.require(DYNAMIC_DNS).existing()))
 
 
-@untyped_changes("SetDynamicDns", password=False, refresh=False)
-async def set_settings(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetDynamicDns, password=False, refresh=False)
+async def set_settings(context: AdminContext, request: SetDynamicDnsRequest) -> DynamicDnsStatus:
     """Change the given settings and keep the others. A check follows in the background, even after
     a fatal answer."""
-    names = {**_TEXTS, "secret": "secret"}
-    given: dict[str, Any] = {names[each]: fields.text(each) for each in names if fields.has(each)}
-    if fields.has("ipv6"):
-        given["ipv6"] = fields.flag("ipv6")
-    for each in (*names, "ipv6"):
-        fields.raw(each)  # null means unchanged
-    fields.end()
+    values = {
+        "protocol": request.get("protocol"),
+        "name": request.get("name"),
+        "server": request.get("server"),
+        "username": request.get("username"),
+        "check_url": request.get("checkUrl"),
+        "secret": request.get("secret"),
+        "ipv6": request.get("ipv6"),
+    }
+    given = {name: value for name, value in values.items() if value is not None}
     service = await asyncio.shield(context.services.require(DYNAMIC_DNS).get())
     await asyncio.shield(service.change(given))
     return _status(context, service)
 
 
-@untyped_changes("DeleteDynamicDns", body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteDynamicDns, body=Body.NONE, password=False, refresh=False)
+async def delete_settings(context: AdminContext, request: None) -> DynamicDnsStatus:
     service = await asyncio.shield(context.services.require(DYNAMIC_DNS).existing())
     if service is not None:
         await asyncio.shield(service.change(None))
     return _status(context, service)
 
 
-def _status(context: AdminContext, service: DynamicDns | None) -> dict[str, Any]:
+def _status(context: AdminContext, service: DynamicDns | None) -> DynamicDnsStatus:
     if service is None or (settings := service.settings) is None:
         return {"state": "off", "error": None if service is None else service.problem()}
     record, due_ms = service.record, service.due_ms()
@@ -66,7 +64,11 @@ def _status(context: AdminContext, service: DynamicDns | None) -> dict[str, Any]
         "state": state,
         "error": record.error or None,
         "settings": {
-            **{member: getattr(settings, name) or None for member, name in _TEXTS.items()},
+            "protocol": settings.protocol or None,
+            "name": settings.name or None,
+            "server": settings.server or None,
+            "username": settings.username or None,
+            "checkUrl": settings.check_url or None,
             "ipv6": settings.ipv6,
         },
         "addresses": [each for each in (record.ipv4, record.ipv6) if each],

@@ -6,7 +6,7 @@ A target's token is never returned, nor is the path of its URL, which may be a s
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import InvalidArgument
@@ -23,26 +23,37 @@ from garage_lite.core.text.normalize import trim
 from garage_lite.core.wire.features import Feature
 from garage_lite.services.alerts.webhook import NotSent
 from garage_lite.services.notifications.sender import send_test
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.notifications import (
+        LocalGetNotificationQueuesResponse,
+        NotificationQueue,
+        NotificationTarget,
+        NotificationTargetRequest,
+        SetNotificationTargetRequest,
+        TestNotificationTargetResponse,
+    )
 
 _URL_BYTES_MAX: Final = 1024
 _TOKEN: Final = re.compile(r"[!-~]{0,2048}")
 
 
-@untyped_reads("ListNotificationTargets")
-async def list_targets(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListNotificationTargets)
+async def list_targets(context: AdminContext, request: None) -> list[NotificationTarget]:
     return [_target_json(context, name) for name in sorted(_targets(context))]
 
 
-@untyped_changes("SetNotificationTarget", password=False, needs_quorum=True)
-async def set_target(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetNotificationTarget, password=False, needs_quorum=True)
+async def set_target(
+    context: AdminContext, request: SetNotificationTargetRequest
+) -> NotificationTarget:
     """Create a target, or replace its URL and token. An old token never goes to a new URL."""
-    name, url = fields.text("name"), trim(fields.text("url"))
-    token = trim(fields.optional_text("token") or "").removeprefix("Bearer ").strip()
-    fields.end()
+    name, url = request["name"], trim(request["url"])
+    token = trim(request.get("token") or "").removeprefix("Bearer ").strip()
     if not TARGET_NAME.fullmatch(name):
         raise bad_request(
             "A target name must have 1 to 64 letters, digits, hyphens and underscores, and must "
@@ -77,11 +88,10 @@ def _check_url(url: str, token: str) -> None:
         raise bad_request("Use either a token or a user name in the URL, not both.")
 
 
-@untyped_changes("DeleteNotificationTarget", password=False, needs_quorum=True)
-async def delete_target(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteNotificationTarget, password=False, needs_quorum=True)
+async def delete_target(context: AdminContext, request: NotificationTargetRequest) -> None:
     """Delete a target that no rule names. Each node drops the events that it still has for it."""
-    name = fields.text("name")
-    fields.end()
+    name = request["name"]
     _existing(context, name)
     if users := _buckets_using(context, name):
         raise bad_request(
@@ -93,13 +103,13 @@ async def delete_target(context: AdminContext, fields: AdminFields) -> Any:
         return {other: each for other, each in (before or {}).items() if other != name} or None
 
     await context.settings.change(TARGETS, without)
-    return None
 
 
-@untyped_changes("TestNotificationTarget", password=False)
-async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
-    name = fields.text("name")
-    fields.end()
+@changes(ops.TestNotificationTarget, password=False)
+async def send_test_event(
+    context: AdminContext, request: NotificationTargetRequest
+) -> TestNotificationTargetResponse:
+    name = request["name"]
     try:
         await send_test(context, _existing(context, name))
     except NotSent as error:
@@ -107,10 +117,10 @@ async def send_test_event(context: AdminContext, fields: AdminFields) -> Any:
     return {"error": None}
 
 
-@untyped_reads("GetNotificationQueues", "node", refresh=False)
-async def get_queues(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetNotificationQueues, refresh=False)
+async def get_queues(context: AdminContext, request: None) -> LocalGetNotificationQueuesResponse:
     events = context.storage.events
-    queues = [
+    queues: list[NotificationQueue] = [
         {"target": target, "length": length, "lagSeconds": lag, "error": error}
         for target, length, lag, error in events.status()
     ]
@@ -135,7 +145,7 @@ def _buckets_using(context: AdminContext, name: str) -> list[str]:
     )
 
 
-def _target_json(context: AdminContext, name: str, targets: Any = None) -> dict[str, Any]:
+def _target_json(context: AdminContext, name: str, targets: Any = None) -> NotificationTarget:
     target = (targets or _targets(context))[name]
     parts = urlsplit(target["url"])
     return {

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.imports import TransferCounts
 
 FAILURES_MAX: Final = 100
 NOTES_MAX: Final = 100
@@ -41,7 +44,7 @@ class Counts:
     def progress_text(self) -> str:
         return f"{self.done}/{'?' if self.total is None else self.total}"
 
-    def to_json(self) -> dict[str, int | None]:
+    def to_json(self) -> TransferCounts:
         return {
             "copied": self.copied,
             "copiedBytes": self.copied_bytes,

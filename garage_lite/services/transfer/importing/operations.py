@@ -4,82 +4,91 @@ received the request. No response contains the source's credentials."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
     from garage_lite.services.transfer.importing.service import Imports
+    from garage_lite.web.admin.api.imports import (
+        CancelImportRequest,
+        GetImportParameters,
+        ImportReport,
+        ImportSettingNote,
+        ImportSummary,
+        ListImportSourceBucketsRequest,
+        ListImportSourceBucketsResponse,
+        StartImportRequest,
+    )
 
 IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
 
 
-@untyped_changes("ListImportSourceBuckets", password=False, refresh=False)
-async def list_source_buckets(context: AdminContext, fields: AdminFields) -> Any:
-    access = _access(fields)
-    fields.end()
+@changes(ops.ListImportSourceBuckets, password=False, refresh=False)
+async def list_source_buckets(
+    context: AdminContext, request: ListImportSourceBucketsRequest
+) -> ListImportSourceBucketsResponse:
+    access = _access(request)
     found = await (await context.services.require(IMPORTS).get()).probe(access, ())
     return {"url": found.access.url, "buckets": found.buckets}
 
 
-@untyped_changes("StartImport", password=False, refresh=False)
-async def start_import(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.StartImport, password=False, refresh=False)
+async def start_import(context: AdminContext, request: StartImportRequest) -> ImportReport:
     from garage_lite.services.transfer.importing.record import ImportOptions
 
-    access, buckets = _access(fields), fields.texts("buckets")
-    options = ImportOptions(*map(fields.flag, ("versions", "overwrite", "ignoreEtags", "recheck")))
-    fields.end()
+    access, buckets = _access(request), request.get("buckets") or []
+    options = ImportOptions(
+        versions=bool(request.get("versions")),
+        overwrite=bool(request.get("overwrite")),
+        ignore_etags=bool(request.get("ignoreEtags")),
+        recheck=bool(request.get("recheck")),
+    )
     service = await context.services.require(IMPORTS).get()
     return _import_json(service, await service.start(access, buckets, options))
 
 
-@untyped_reads("ListImports", refresh=False)
-async def list_imports(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListImports, refresh=False)
+async def list_imports(context: AdminContext, request: None) -> list[ImportSummary]:
     loader = context.services.find(IMPORTS)
     service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []
 
 
-@untyped_reads("GetImport", "id", refresh=False)
-async def get_import(context: AdminContext, fields: AdminFields) -> Any:
-    wanted = fields.text("id")
-    fields.end()
+@reads(ops.GetImport, refresh=False)
+async def get_import(context: AdminContext, request: GetImportParameters) -> ImportReport:
     service = await context.services.require(IMPORTS).get()
-    return _import_json(service, service.find(wanted))
+    return _import_json(service, service.find(request["id"]))
 
 
-@untyped_changes("CancelImport", password=False, refresh=False)
-async def cancel_import(context: AdminContext, fields: AdminFields) -> Any:
-    wanted = fields.text("id")
-    fields.end()
+@changes(ops.CancelImport, password=False, refresh=False)
+async def cancel_import(context: AdminContext, request: CancelImportRequest) -> ImportReport:
     service = await context.services.require(IMPORTS).get()
-    return _import_json(service, await service.cancel(wanted))
+    return _import_json(service, await service.cancel(request["id"]))
 
 
-def _access(fields: AdminFields) -> SourceAccess:
+def _access(request: ListImportSourceBucketsRequest) -> SourceAccess:
     from garage_lite.services.transfer.importing.record import SourceAccess
 
-    required = (fields.text(name) for name in ("url", "accessKeyId", "secretAccessKey"))
-    optional = (
-        fields.optional_text(name) or ""
-        for name in (
-            "region",
-            "caCertificate",
-            "garageAdminUrl",
-            "garageAdminToken",
-            "sessionToken",
-        )
+    return SourceAccess(
+        url=trim(request["url"]),
+        access_key_id=trim(request["accessKeyId"]),
+        secret_access_key=trim(request["secretAccessKey"]),
+        region=trim(request.get("region") or ""),
+        ca_pem=trim(request.get("caCertificate") or ""),
+        admin_url=trim(request.get("garageAdminUrl") or ""),
+        admin_token=trim(request.get("garageAdminToken") or ""),
+        session_token=trim(request.get("sessionToken") or ""),
     )
-    return SourceAccess(*(trim(text) for text in (*required, *optional)))
 
 
-def _summary_json(service: Imports, record: ImportRecord) -> dict[str, Any]:
+def _summary_json(service: Imports, record: ImportRecord) -> ImportSummary:
     is_running = record.ended_ms is None
     return {
         "id": record.id,
@@ -103,9 +112,10 @@ def _summary_json(service: Imports, record: ImportRecord) -> dict[str, Any]:
     }
 
 
-def _import_json(service: Imports, record: ImportRecord) -> dict[str, Any]:
+def _import_json(service: Imports, record: ImportRecord) -> ImportReport:
     report = record.report
-    return _summary_json(service, record) | {
+    return {
+        **_summary_json(service, record),
         "buckets": [
             {
                 "name": bucket.name,
@@ -121,9 +131,12 @@ def _import_json(service: Imports, record: ImportRecord) -> dict[str, Any]:
             {"bucket": each.bucket, "key": each.key, "message": each.message}
             for each in report.failures
         ],
-        "notes": [asdict(each) for each in report.notes],
+        "notes": [
+            {"bucket": each.bucket, "key": each.key, "message": each.message, "count": each.count}
+            for each in report.notes
+        ],
     }
 
 
-def _notes_json(notes: Iterable[tuple[str, str]]) -> list[dict[str, str]]:
+def _notes_json(notes: Iterable[tuple[str, str]]) -> list[ImportSettingNote]:
     return [{"kind": kind, "message": message} for kind, message in notes]

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 from urllib.parse import unquote
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId
 from garage_lite.core.text.normalize import trim
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.core.workers.runtime.lazy import Lazy
     from garage_lite.services.transfer.engine.report import KeyMessage
     from garage_lite.services.transfer.mirror.record import Run
     from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
+    from garage_lite.web.admin.api import mirrors as api
 
 MIRRORS: Final[ServiceKey[Lazy[Mirrors]]] = ServiceKey()
 
@@ -26,31 +28,31 @@ def _given(values: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _options(fields: AdminFields) -> dict[str, Any]:
+def _options(request: api.MirrorOptions) -> dict[str, Any]:
     """Read the settings that can be changed later."""
     from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 
-    bandwidth = fields.optional_text("bandwidth")
+    bandwidth = request.get("bandwidth")
     return _given(
         {
-            "interval_s": fields.optional_number("intervalSeconds"),
-            "alert_after_s": fields.optional_number("alertAfterSeconds"),
-            "delete": fields.flag("delete") if fields.has("delete") else None,
-            "paused": fields.flag("paused") if fields.has("paused") else None,
+            "interval_s": request.get("intervalSeconds"),
+            "alert_after_s": request.get("alertAfterSeconds"),
+            "delete": request.get("delete"),
+            "paused": request.get("paused"),
             "bandwidth": None if bandwidth is None else normal_bandwidth(bandwidth or "0"),
         }
     )
 
 
-def _endpoint_options(fields: AdminFields) -> dict[str, str]:
+def _endpoint_options(request: api.CreateMirrorRequest | api.UpdateMirrorRequest) -> dict[str, str]:
     given = _given(
         {
-            "access_key_id": fields.optional_text("accessKeyId"),
-            "secret_access_key": fields.optional_text("secretAccessKey"),
-            "session_token": fields.optional_text("sessionToken"),
-            "region": fields.optional_text("region"),
-            "addressing": fields.optional_text("addressing"),
-            "ca_pem": fields.optional_text("caCertificate"),
+            "access_key_id": request.get("accessKeyId"),
+            "secret_access_key": request.get("secretAccessKey"),
+            "session_token": request.get("sessionToken"),
+            "region": request.get("region"),
+            "addressing": request.get("addressing"),
+            "ca_pem": request.get("caCertificate"),
         }
     )
     if given.keys() & {"access_key_id", "secret_access_key", "session_token"}:
@@ -62,8 +64,8 @@ def _endpoint_options(fields: AdminFields) -> dict[str, str]:
     return {name: trim(value) for name, value in given.items()}
 
 
-@untyped_reads("ListMirrors")
-async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListMirrors)
+async def list_mirrors(context: AdminContext, request: None) -> api.MirrorList:
     loader = context.services.find(MIRRORS)
     mirrors = None if loader is None else await loader.existing()
     if mirrors is None:
@@ -75,18 +77,15 @@ async def list_mirrors(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("CreateMirror", password=False)
-async def create_mirror(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.CreateMirror, password=False)
+async def create_mirror(context: AdminContext, request: api.CreateMirrorRequest) -> api.Mirror:
     mirrors = await context.services.require(MIRRORS).get()
     from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
     from garage_lite.services.transfer.mirror.record import Settings
 
-    bucket_id, name = fields.text("bucketId").lower(), fields.optional_text("name")
-    url, path = split_url(fields.text("url"))
-    options, endpoint = _options(fields), _endpoint_options(fields)
-    fields.end()
-    if "access_key_id" not in endpoint:
-        raise bad_request("Give both accessKeyId and secretAccessKey.")
+    bucket_id, name = request["bucketId"].lower(), request.get("name")
+    url, path = split_url(request["url"])
+    options, endpoint = _options(request), _endpoint_options(request)
     local_name = _bucket_name(context, bucket_id)
     if local_name is None:
         raise NoSuchBucket
@@ -102,28 +101,23 @@ async def create_mirror(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context, await mirrors.create(settings))
 
 
-@untyped_changes("UpdateMirror", password=False)
-async def update_mirror(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.UpdateMirror, password=False)
+async def update_mirror(context: AdminContext, request: api.UpdateMirrorRequest) -> api.Mirror:
     mirrors = await context.services.require(MIRRORS).get()
-    name, options, endpoint = fields.text("name"), _options(fields), _endpoint_options(fields)
-    fields.end()
+    name, options, endpoint = request["name"], _options(request), _endpoint_options(request)
     return _status(context, await mirrors.update(name, options, endpoint))
 
 
-@untyped_changes("StartMirror", password=False)
-async def start_mirror(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.StartMirror, password=False)
+async def start_mirror(context: AdminContext, request: api.MirrorName) -> api.Mirror:
     mirrors = await context.services.require(MIRRORS).get()
-    name = fields.text("name")
-    fields.end()
-    return _status(context, mirrors.run_now(name))
+    return _status(context, mirrors.run_now(request["name"]))
 
 
-@untyped_changes("DeleteMirror", password=False, refresh=False)
-async def delete_mirror(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteMirror, password=False, refresh=False)
+async def delete_mirror(context: AdminContext, request: api.MirrorName) -> api.DeleteMirrorResponse:
     mirrors = await context.services.require(MIRRORS).get()
-    name = fields.text("name")
-    fields.end()
-    return {"unfinishedUploads": await mirrors.remove(name)}
+    return {"unfinishedUploads": await mirrors.remove(request["name"])}
 
 
 def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
@@ -136,7 +130,7 @@ def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
     return min(aliases, default=bucket_id[:16])
 
 
-def _status(context: AdminContext, mirror: Mirror) -> dict[str, Any]:
+def _status(context: AdminContext, mirror: Mirror) -> api.Mirror:
     record, settings = mirror.record, mirror.record.settings
     now_ms = context.clock.now_ms()
     next_ms = record.next_run_ms(now_ms)
@@ -158,23 +152,27 @@ def _status(context: AdminContext, mirror: Mirror) -> dict[str, Any]:
         "lastGoodAt": format_optional_date(record.good_ms),
         "lagSeconds": record.lag_s(now_ms),
         "nextRunAt": None if mirror.run else format_optional_date(next_ms),
-        "progress": mirror.run
-        and {
-            **_run(mirror.run),
-            "bytesPerSecond": mirror.estimate.bytes_per_second,
-            "secondsLeft": mirror.estimate.seconds_left,
-            "retrying": mirror.run.report.retrying,
-        },
-        "lastRun": record.last_run
-        and {
-            **_run(record.last_run),
-            "endedAt": format_date(record.last_run.ended_ms),
-            "error": record.last_run.error,
-        },
+        "progress": None if mirror.run is None else _progress(mirror, mirror.run),
+        "lastRun": None if record.last_run is None else _ended_run(record.last_run),
     }
 
 
-def _state(mirror: Mirror, *, is_due: bool) -> str:
+def _progress(mirror: Mirror, run: Run) -> api.MirrorProgress:
+    return {
+        **_run(run),
+        "bytesPerSecond": mirror.estimate.bytes_per_second,
+        "secondsLeft": mirror.estimate.seconds_left,
+        "retrying": run.report.retrying,
+    }
+
+
+def _ended_run(run: Run) -> api.MirrorRun:
+    return {**_run(run), "endedAt": format_date(run.ended_ms), "error": run.error}
+
+
+def _state(
+    mirror: Mirror, *, is_due: bool
+) -> Literal["ok", "failed", "waiting", "running", "paused"]:
     if mirror.record.settings.paused:
         return "paused"
     if mirror.run is not None:
@@ -184,8 +182,8 @@ def _state(mirror: Mirror, *, is_due: bool) -> str:
     return "failed" if mirror.record.failed_runs else "ok"
 
 
-def _run(run: Run) -> dict[str, Any]:
-    def shown(each: KeyMessage) -> dict[str, Any]:
+def _run(run: Run) -> api.MirrorReport:
+    def shown(each: KeyMessage) -> api.MirrorFinding:
         key = each.key.encode("utf-8", "replace").decode()
         return {"key": key, "message": each.message, "count": each.count}
 

@@ -1,8 +1,8 @@
 """The types of the Admin API operations on domains and certificates."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Annotated, Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import DateTime
+from garage_lite.web.admin.api.common import DateTime, Schema
 
 
 class HttpsSettings(TypedDict):
@@ -12,7 +12,7 @@ class HttpsSettings(TypedDict):
     """The name of the S3 endpoint. Websites and the console are under it."""
     email: str
     """The owner's address, for the certificate authority"""
-    challenge: Literal["http-01", "dns-01"]
+    challenge: Annotated[str, Schema(enum=["http-01", "dns-01"])]
     """ACME challenge type"""
     dnsProvider: str | None
     """The code of the DNS provider, for dns-01"""
@@ -35,7 +35,7 @@ class HttpsSettings(TypedDict):
 
 
 class HttpsStatusWebsitesInner(TypedDict):
-    """An entry of the list: the websites that have a public name."""
+    """Garage Lite: a website that has a public name"""
 
     bucket: str
     """A global alias of the bucket"""
@@ -46,7 +46,7 @@ class HttpsStatusWebsitesInner(TypedDict):
 
 
 class HttpsStatusCertificatesInner(TypedDict):
-    """An entry of the list: the certificates that the node needs."""
+    """Garage Lite: a certificate that the node needs"""
 
     name: str
     """Its name"""
@@ -63,8 +63,7 @@ class HttpsStatusCertificatesInner(TypedDict):
 
 
 class HttpsStatusDnsProvidersInner(TypedDict):
-    """An entry of the list: the providers that the installed lego can use, or Debian's if there is
-    none, and the one that is set."""
+    """Garage Lite: a DNS provider, and the variables that hold its credentials"""
 
     code: str
     """The value for dnsProvider"""
@@ -153,7 +152,7 @@ class DomainFinding(TypedDict):
 
     code: str
     """Identifies the kind of result"""
-    level: Literal["ok", "note", "unknown", "problem"]
+    level: Annotated[str, Schema(enum=["ok", "note", "unknown", "problem"])]
     """`unknown` if the check can't tell from inside the node's network"""
     message: str
     """The explanation in English"""
@@ -183,7 +182,7 @@ class CheckDomainResponse(TypedDict):
 
     domain: str
     """The domain in lower-case ASCII"""
-    verdict: Literal["ok", "note", "unknown", "problem"]
+    verdict: Annotated[str, Schema(enum=["ok", "note", "unknown", "problem"])]
     """The most serious level among the findings"""
     findings: list[DomainFinding]
     """The results, the most serious first"""

@@ -37,20 +37,8 @@ class DynamicDnsStatus(TypedDict):
     """When the addresses are checked next"""
 
 
-class SetDynamicDnsRequest(TypedDict, total=False):
+class SetDynamicDnsRequest(DynamicDnsSettings, total=False):
     """Garage Lite: the request of SetDynamicDns. An absent field keeps its value."""
 
-    protocol: str | None
-    """`duckdns` or `dyndns2`"""
-    name: str | None
-    """The name to keep current"""
-    server: str | None
-    """The URL to which updates are sent"""
-    username: str | None
-    """The user name, for dyndns2"""
-    checkUrl: str | None
-    """A page that shows the caller's IPv4 address, used instead of the router"""
-    ipv6: bool | None
-    """Whether the machine's IPv6 address is published too"""
     secret: str | None
     """The password or token. It is required again when the server changes"""

@@ -1,8 +1,8 @@
 """The types of the Admin API operations on imports."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import Count, DateTime
+from garage_lite.web.admin.api.common import Count, DateTime, Schema
 
 
 class ListImportSourceBucketsRequest(TypedDict):
@@ -35,25 +35,9 @@ class ListImportSourceBucketsResponse(TypedDict):
     """Bucket names"""
 
 
-class StartImportRequest(TypedDict):
+class StartImportRequest(ListImportSourceBucketsRequest):
     """Garage Lite: what to import"""
 
-    url: str
-    """Address of the source's S3 API. It may end with a bucket's name"""
-    accessKeyId: str
-    """Access key ID at the source"""
-    secretAccessKey: str
-    """Secret access key at the source"""
-    sessionToken: NotRequired[str | None]
-    """The session token, if the access key is temporary"""
-    region: NotRequired[str | None]
-    """The source's region, if it is not detected"""
-    caCertificate: NotRequired[str | None]
-    """A certificate to trust, in PEM format"""
-    garageAdminUrl: NotRequired[str | None]
-    """Address of Garage's Admin API, to take over keys, aliases, permissions and quotas"""
-    garageAdminToken: NotRequired[str | None]
-    """Token for Garage's Admin API"""
     buckets: NotRequired[list[str] | None]
     """The buckets to copy; all if empty"""
     versions: NotRequired[bool | None]
@@ -96,7 +80,7 @@ class TransferCounts(TypedDict):
 class ImportSettingNote(TypedDict):
     """Garage Lite: what happened to a setting or an access key"""
 
-    kind: Literal["public", "skipped", "conflict", "warning", "taken"]
+    kind: Annotated[str, Schema(enum=["public", "skipped", "conflict", "warning", "taken"])]
     """Kind of note"""
     message: str
     """The note, in English"""
@@ -107,7 +91,7 @@ class ImportBucket(TypedDict):
 
     name: str
     """Bucket name"""
-    state: Literal["waiting", "running", "finished", "failed", "canceled"]
+    state: Annotated[str, Schema(enum=["waiting", "running", "finished", "failed", "canceled"])]
     """`waiting` if the import has not reached it"""
     error: str | None
     """Why the bucket failed"""
@@ -128,67 +112,12 @@ class ImportFailure(TypedDict):
     """The cause or the note, in English"""
 
 
-class ImportNote(TypedDict):
+class ImportNote(ImportFailure):
     """Garage Lite: something that was not kept or not verified, with the first key that it applies
     to"""
 
-    bucket: str
-    """Bucket name"""
-    key: str
-    """Object key"""
-    message: str
-    """The cause or the note, in English"""
     count: Count
     """How often it applied"""
-
-
-class ImportReport(TypedDict):
-    """Garage Lite: an import and its report"""
-
-    id: str
-    """Import ID"""
-    url: str
-    """Address of the source's S3 API"""
-    garageAdminUrl: str | None
-    """Address of Garage's Admin API"""
-    allBuckets: bool
-    """Whether the request named no buckets"""
-    versions: bool
-    """Copy older versions and delete markers too"""
-    overwrite: bool
-    """Replace objects that were not imported from this source"""
-    ignoreEtags: bool
-    """Copy objects whose content does not match their ETag"""
-    recheck: bool
-    """Compare the tags and locks of unchanged objects"""
-    state: Literal["running", "finished", "failed", "canceled"]
-    """`finished` means that every key was examined; see also `complete`"""
-    complete: bool
-    """Whether the import has finished with every object here"""
-    error: str | None
-    """Why the import failed"""
-    retryable: NotRequired[bool]
-    """Whether the import was canceled or had a failure that may be temporary."""
-    retrying: str | None
-    """The temporary error that the import is waiting out"""
-    startedAt: DateTime
-    """When the import started"""
-    endedAt: DateTime | None
-    """When it ended"""
-    bytesPerSecond: Count | None
-    """Speed over the last minute, while it runs"""
-    secondsLeft: Count | None
-    """Estimate, once the source has been counted"""
-    counts: TransferCounts
-    """Sum over all buckets"""
-    buckets: list[ImportBucket]
-    """The buckets, in the order of the import"""
-    keys: list[ImportSettingNote]
-    """Notes about Garage's access keys"""
-    failures: list[ImportFailure]
-    """Up to 100 failures and conflicts"""
-    notes: list[ImportNote]
-    """Up to 100 notes about objects"""
 
 
 class ImportSummary(TypedDict):
@@ -210,7 +139,7 @@ class ImportSummary(TypedDict):
     """Copy objects whose content does not match their ETag"""
     recheck: bool
     """Compare the tags and locks of unchanged objects"""
-    state: Literal["running", "finished", "failed", "canceled"]
+    state: Annotated[str, Schema(enum=["running", "finished", "failed", "canceled"])]
     """`finished` means that every key was examined; see also `complete`"""
     complete: bool
     """Whether the import has finished with every object here"""
@@ -230,6 +159,19 @@ class ImportSummary(TypedDict):
     """Estimate, once the source has been counted"""
     counts: TransferCounts
     """Sum over all buckets"""
+
+
+class ImportReport(ImportSummary):
+    """Garage Lite: an import and its report"""
+
+    buckets: list[ImportBucket]
+    """The buckets, in the order of the import"""
+    keys: list[ImportSettingNote]
+    """Notes about Garage's access keys"""
+    failures: list[ImportFailure]
+    """Up to 100 failures and conflicts"""
+    notes: list[ImportNote]
+    """Up to 100 notes about objects"""
 
 
 class GetImportParameters(TypedDict):

@@ -1,37 +1,39 @@
 """The types of the Admin API operations on mirrors."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Annotated, Literal, NotRequired, TypedDict
+
+from garage_lite.web.admin.api.common import Count, Schema
 
 
 class MirrorCounts(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: the objects of a mirror's run, by outcome."""
 
-    copied: int
+    copied: Count
     """Objects copied or updated"""
-    copiedBytes: int
+    copiedBytes: Count
     """Their size"""
-    unchanged: int
+    unchanged: Count
     """Objects that needed no copy"""
-    conflicts: int
+    conflicts: Count
     """Objects that cannot be read without their SSE-C key"""
-    failed: int
+    failed: Count
     """Objects that failed for another reason"""
-    gone: int
+    gone: Count
     """Objects deleted during the run"""
-    deleted: int
+    deleted: Count
     """Objects deleted on the other server"""
-    done: int
+    done: Count
     """Objects handled so far"""
-    doneBytes: int
+    doneBytes: Count
     """Bytes handled so far"""
-    total: int | None
+    total: Count | None
     """Objects in the bucket, once counted"""
-    totalBytes: int | None
+    totalBytes: Count | None
     """Their size"""
 
 
 class MirrorFinding(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: a failure or a note of a mirror's run."""
 
     key: str
     """The first key concerned"""
@@ -41,8 +43,8 @@ class MirrorFinding(TypedDict):
     """How many keys it concerns"""
 
 
-class MirrorProgress(TypedDict):
-    """Garage Lite only."""
+class MirrorReport(TypedDict):
+    """Garage Lite: what a mirror's run has done."""
 
     startedAt: str
     """The start of the run"""
@@ -52,6 +54,11 @@ class MirrorProgress(TypedDict):
     """The first 100 failures"""
     notes: list[MirrorFinding]
     """Notes that are not failures"""
+
+
+class MirrorProgress(MirrorReport):
+    """Garage Lite: a mirror's run that is in progress."""
+
     bytesPerSecond: int | None
     """The recent speed"""
     secondsLeft: int | None
@@ -60,17 +67,9 @@ class MirrorProgress(TypedDict):
     """The temporary error that is being retried"""
 
 
-class MirrorRun(TypedDict):
-    """Garage Lite only."""
+class MirrorRun(MirrorReport):
+    """Garage Lite: a mirror's run that has ended."""
 
-    startedAt: str
-    """The start of the run"""
-    counts: MirrorCounts
-    """The objects by outcome"""
-    failures: list[MirrorFinding]
-    """The first 100 failures"""
-    notes: list[MirrorFinding]
-    """Notes that are not failures"""
     endedAt: str
     """The end of the run"""
     error: str | None
@@ -78,7 +77,7 @@ class MirrorRun(TypedDict):
 
 
 class Mirror(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: a scheduled copy of a bucket on another S3 server."""
 
     name: str
     """The mirror's name"""
@@ -121,7 +120,7 @@ class Mirror(TypedDict):
 
 
 class MirrorList(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: a node's mirrors."""
 
     mirrors: list[Mirror]
     """This node's mirrors"""
@@ -129,41 +128,46 @@ class MirrorList(TypedDict):
     """The names of mirrors whose files are damaged"""
 
 
-class CreateMirrorRequest(TypedDict):
-    """Garage Lite only."""
+class MirrorOptions(TypedDict, total=False):
+    """Garage Lite: the optional settings of a mirror."""
+
+    sessionToken: str | None
+    """The session token, if the access key is temporary"""
+    region: str
+    """Detected if absent"""
+    addressing: Annotated[str, Schema(enum=["auto", "path", "virtual"])]
+    """How requests name the bucket"""
+    caCertificate: str
+    """A private CA, in PEM format"""
+    intervalSeconds: Count
+    """At least 10; 3600 by default"""
+    alertAfterSeconds: Count
+    """The age of the copy that raises an alert; 0 for the default"""
+    delete: bool
+    """Delete the remote objects that the bucket lacks"""
+    bandwidth: str
+    """Bytes per second, such as 2M or 2M 08:00-23:00; 0 for no limit"""
+    paused: bool
+    """Whether the mirror is paused"""
+
+
+class CreateMirrorRequest(MirrorOptions):
+    """Garage Lite: a new mirror."""
 
     bucketId: str
     """The ID of the mirrored bucket"""
     url: str
     """https://SERVER[/BUCKET[/PREFIX]]"""
-    name: NotRequired[str]
+    name: NotRequired[str | None]
     """The bucket's name by default"""
     accessKeyId: str
     """An access key of the other server"""
     secretAccessKey: str
     """Never returned"""
-    sessionToken: NotRequired[str | None]
-    """The session token, if the access key is temporary"""
-    region: NotRequired[str]
-    """Detected if absent"""
-    addressing: NotRequired[Literal["auto", "path", "virtual"]]
-    """How requests name the bucket"""
-    caCertificate: NotRequired[str]
-    """A private CA, in PEM format"""
-    intervalSeconds: NotRequired[int]
-    """At least 10; 3600 by default"""
-    alertAfterSeconds: NotRequired[int]
-    """The age of the copy that raises an alert; 0 for the default"""
-    delete: NotRequired[bool]
-    """Delete the remote objects that the bucket lacks"""
-    bandwidth: NotRequired[str]
-    """Bytes per second, such as 2M or 2M 08:00-23:00; 0 for no limit"""
-    paused: NotRequired[bool]
-    """Whether the mirror is paused"""
 
 
-class UpdateMirrorRequest(TypedDict):
-    """Garage Lite only."""
+class UpdateMirrorRequest(MirrorOptions):
+    """Garage Lite: the settings of a mirror to change. An absent field keeps its value."""
 
     name: str
     """The mirror's name"""
@@ -171,35 +175,17 @@ class UpdateMirrorRequest(TypedDict):
     """An access key of the other server"""
     secretAccessKey: NotRequired[str]
     """Never returned"""
-    sessionToken: NotRequired[str | None]
-    """The session token, if the access key is temporary"""
-    region: NotRequired[str]
-    """Detected if absent"""
-    addressing: NotRequired[Literal["auto", "path", "virtual"]]
-    """How requests name the bucket"""
-    caCertificate: NotRequired[str]
-    """A private CA, in PEM format"""
-    intervalSeconds: NotRequired[int]
-    """At least 10; 3600 by default"""
-    alertAfterSeconds: NotRequired[int]
-    """The age of the copy that raises an alert; 0 for the default"""
-    delete: NotRequired[bool]
-    """Delete the remote objects that the bucket lacks"""
-    bandwidth: NotRequired[str]
-    """Bytes per second, such as 2M or 2M 08:00-23:00; 0 for no limit"""
-    paused: NotRequired[bool]
-    """Whether the mirror is paused"""
 
 
 class MirrorName(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: selects a mirror."""
 
     name: str
     """The mirror's name"""
 
 
 class DeleteMirrorResponse(TypedDict):
-    """Garage Lite only."""
+    """Garage Lite: what a removed mirror has left on the other server."""
 
     unfinishedUploads: list[str]
     """Remote keys whose multipart uploads could not be aborted"""

@@ -1,12 +1,12 @@
 """The types of the Admin API operations on automatic updates."""
 
-from typing import Annotated, Literal, NotRequired, TypedDict
+from typing import Annotated, NotRequired, TypedDict
 
 from garage_lite.web.admin.api.common import DateTime, Schema
 
 
 class UpdateStatusAvailable(TypedDict):
-    """A newer release."""
+    """Garage Lite: a newer release."""
 
     version: str
     """Its version"""
@@ -19,7 +19,7 @@ class UpdateStatusAvailable(TypedDict):
 
 
 class UpdateStatusFailed(TypedDict):
-    """The last version that failed on this node."""
+    """Garage Lite: the last version that failed on a node."""
 
     version: str
     """Its version"""
@@ -34,7 +34,7 @@ class UpdateStatus(TypedDict):
     """The running version"""
     releaseUrl: str | None
     """Where releases are published; null if this installation cannot use them"""
-    mode: Literal["install", "notify", "off"]
+    mode: Annotated[str, Schema(enum=["install", "notify", "off"])]
     """Whether the node installs releases at night, only announces them, or does not look"""
     utcOffsetMinutes: int | None
     """The owner's offset from UTC; null for the machine's time zone"""
@@ -63,7 +63,7 @@ class UpdateStatus(TypedDict):
 class LocalSetUpdateSettingsRequest(TypedDict):
     """Garage Lite: the request of SetUpdateSettings."""
 
-    mode: Literal["install", "notify", "off"]
+    mode: Annotated[str, Schema(enum=["install", "notify", "off"])]
     """Whether the node installs releases at night, only announces them, or does not look"""
     utcOffsetMinutes: NotRequired[Annotated[int, Schema(minimum=-720, maximum=840)] | None]
     """Minutes east of UTC, which say when it is night; unchanged if absent"""
