@@ -350,6 +350,16 @@ def test_bucket_list(node: FakeNode, cli: Cli) -> None:
         """)
 
 
+def test_the_single_page_switch_keeps_the_other_settings(node: FakeNode, cli: Cli) -> None:
+    site = {"indexDocument": "app.html", "errorDocument": "e.html"}
+    shown = bucket(websiteAccess=True, websiteConfig={**site, "singlePage": True})
+    node.answers |= {"GetBucketInfo": shown, "UpdateBucket": shown}
+    for option, is_on in (("--single-page", True), ("--no-single-page", False)):
+        assert "  single-page application:  true\n" in cli("bucket", "website", option, "b")[1]
+        sent = node.last("UpdateBucket")["body"]["websiteAccess"]
+        assert sent.items() >= {**site, "singlePage": is_on}.items()
+
+
 def test_bucket_requests(node: FakeNode, cli: Cli) -> None:
     same = ("CreateBucket", "UpdateBucket", "AllowBucketKey", "DenyBucketKey", "GetBucketInfo")
     alias = ("AddBucketAlias", "RemoveBucketAlias")
@@ -383,6 +393,9 @@ def test_bucket_requests(node: FakeNode, cli: Cli) -> None:
         ("delete pics --yes", "Bucket pics still has other global aliases."),
         ("website photos", "You must specify exactly one flag, either --allow or --deny"),
         ("website photos --allow --deny", "You must specify exactly one flag"),
+        ("website photos --single-page", "This bucket is not a website. Add --allow"),
+        ("website photos --single-page --no-single-page", "Specify only one of"),
+        ("website photos --single-page --deny", "Specify only one of"),
         ("set-quotas photos", "You must specify either --max-size or --max-objects"),
         ("set-quotas photos --max-size 1Q", "Invalid size specified"),
         ("set-quotas photos --max-objects 1.5", "Invalid number: "),

@@ -117,6 +117,8 @@ COMMANDS: Final = (
             "--index-document", "KEY", "Index document, for paths that end in / [index.html]", "-i"
         ),
         value_option("--error-document", "KEY", "Error document", "-e"),
+        flag("--single-page", "Single-page application: serve the index for missing pages"),
+        flag("--no-single-page", "Turn that off"),
         value_option("--cache-seconds", "N", "How long a cluster node may cache pages, or 0"),
         BUCKET,
         shows=True,

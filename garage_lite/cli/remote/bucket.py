@@ -47,6 +47,7 @@ if TYPE_CHECKING:
         LifecycleFilter,
         LifecycleRule,
         UpdateBucketRequestBody,
+        UpdateBucketWebsiteAccess,
         WebsiteRedirect,
         WebsiteRedirectAll,
         WebsiteRoutingRule,
@@ -143,6 +144,8 @@ def _website(site: GetBucketInfoWebsiteResponse | None) -> list[Row]:
         ("  index document:", site["indexDocument"]),
         ("  error document:", site.get("errorDocument") or "(not defined)"),
     ]
+    if site.get("singlePage"):
+        rows.append(("  single-page application:", format_bool(True)))
     every = site.get("redirectAllRequestsTo")
     if every:
         rows.append(("  redirect all requests to:", _origin(every)))
@@ -454,7 +457,10 @@ async def website(context: Context, api: Api) -> None:
         seconds = _limit(values["cache_seconds"], _seconds, "Invalid cache time: ")
         body["websiteCacheSeconds"] = seconds or 0
     others = any(values[name] for name in ("allow", "index_document", "error_document"))
-    if values["allow"] == values["deny"] and (others or not body):
+    switches = values["single_page"] + values["no_single_page"]
+    if switches and switches + values["deny"] > 1:
+        raise CommandFailed("Specify only one of --single-page, --no-single-page and --deny")
+    if values["allow"] == values["deny"] and (others or not (body or switches)):
         raise CommandFailed("You must specify exactly one flag, either --allow or --deny")
     bucket = await api.find_bucket(values["bucket"])
     if values["deny"]:
@@ -467,7 +473,22 @@ async def website(context: Context, api: Api) -> None:
             "indexDocument": values["index_document"] or "index.html",
             "errorDocument": values["error_document"] or before,
         }
+    if switches:
+        access = body.get("websiteAccess") or _unchanged_website(bucket)
+        body["websiteAccess"] = access | {"singlePage": values["single_page"]}
     show_bucket(context, await api.call(ops.UpdateBucket({"id": bucket["id"], "body": body})))
+
+
+def _unchanged_website(bucket: GetBucketInfoResponse) -> UpdateBucketWebsiteAccess:
+    site = bucket.get("websiteConfig")
+    if not site:
+        raise CommandFailed("This bucket is not a website. Add --allow to publish it.")
+    return {
+        "enabled": True,
+        "indexDocument": site["indexDocument"],
+        "errorDocument": site.get("errorDocument"),
+        "redirectAllRequestsTo": site.get("redirectAllRequestsTo"),
+    }
 
 
 def _seconds(text: str) -> int:

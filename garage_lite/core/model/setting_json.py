@@ -14,7 +14,7 @@ from garage_lite.core.model.cors import CorsDocument
 from garage_lite.core.model.lifecycle import LifecycleDocument, LifecycleRule
 from garage_lite.core.model.notifications.rules import Rule, target_of
 from garage_lite.core.model.tags import Tag, from_document
-from garage_lite.core.model.website import RoutingRule, WebsiteDocument
+from garage_lite.core.model.website import RoutingRule, WebsiteDocument, is_single_page
 
 Json = dict[str, Any]
 
@@ -93,6 +93,8 @@ def website_json(document: WebsiteDocument) -> Json:
         "errorDocument": document["error_document"],
         "routingRules": [_routing_rule_json(rule) for rule in document.get("rules", [])],
     }
+    if is_single_page(document):
+        shown["singlePage"] = True
     redirect_all = document.get("redirect_all")
     if redirect_all is not None:
         shown["redirectAllRequestsTo"] = without_none(

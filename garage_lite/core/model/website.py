@@ -161,6 +161,43 @@ def _document_bytes(document: WebsiteDocument) -> int:
     return sum(len(text.encode()) for text in texts)
 
 
+def is_single_page(document: WebsiteDocument) -> bool:
+    """Return whether the rule for all missing keys serves the index document in their place."""
+    rule = find_rule(document, b"", 404)
+    return rule is not None and _serves_index(rule, document["index_document"])
+
+
+def with_single_page(document: WebsiteDocument, is_on: bool, old_index: str) -> WebsiteDocument:
+    """Add or remove the rule of a single-page application, which may still name `old_index`.
+
+    Other rules are kept. The new rule precedes only those that would hide it.
+    """
+    index = document["index_document"]
+    rules = [
+        rule
+        for rule in document.get("rules", [])
+        if not _serves_index(rule, old_index) and not _serves_index(rule, index)
+    ]
+    if is_on:
+        place = next((n for n, rule in enumerate(rules) if _is_fallback(rule)), len(rules))
+        rules.insert(place, {"error": 404, "redirect": {"code": 200, "replace_key": index}})
+    changed = document.copy()
+    changed["rules"] = rules
+    if not rules:
+        del changed["rules"]
+    return changed
+
+
+def _is_fallback(rule: RoutingRule) -> bool:
+    return rule.get("error") == 404 and not rule.get("prefix")
+
+
+def _serves_index(rule: RoutingRule, index: str) -> bool:
+    redirect = rule["redirect"]
+    is_index = redirect.get("replace_key") in (index, "")
+    return _is_fallback(rule) and redirect["code"] == 200 and is_index
+
+
 @dataclass(frozen=True, slots=True)
 class ServeStep:
     """A routing step that serves the object, if it exists."""

@@ -43,7 +43,7 @@ WAIT_SECONDS_MAX: Final = 1
 RETRY_US: Final = 60_000_000
 """How long a variant is left unused after a check that could not finish."""
 _CACHE_BYTES: Final = 512 * KIB
-_ENTRY_BYTES: Final = 320
+_ENTRY_BYTES: Final = 400
 _YIELD_BYTES: Final = 256 * KIB
 _DECODERS: Final[dict[str, type[GzipDecoder | ZstdDecoder]]] = {
     "gzip": GzipDecoder,

@@ -91,6 +91,8 @@ class GetBucketInfoWebsiteResponse(TypedDict):
     """Object that is served when a page is not found"""
     routingRules: NotRequired[list[WebsiteRoutingRule]]
     """Redirect rules"""
+    singlePage: NotRequired[bool]
+    """Garage Lite: present if a rule serves the index document for every missing page"""
     redirectAllRequestsTo: NotRequired[WebsiteRedirectAll]
     """Garage Lite: host to which all requests are redirected"""
 
@@ -497,6 +499,8 @@ class UpdateBucketWebsiteAccess(TypedDict):
     """Object that is served when a page is not found"""
     routingRules: NotRequired[list[WebsiteRoutingRule] | None]
     """Redirect rules; unchanged if omitted"""
+    singlePage: NotRequired[bool | None]
+    """Garage Lite: serve the index document for every missing page; unchanged if omitted"""
     redirectAllRequestsTo: NotRequired[WebsiteRedirectAll | None]
     """Garage Lite: redirect all requests, in place of the other settings"""
 

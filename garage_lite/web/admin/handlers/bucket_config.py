@@ -25,6 +25,8 @@ from garage_lite.core.model.website import (
     RedirectTo,
     RoutingRule,
     WebsiteDocument,
+    is_single_page,
+    with_single_page,
 )
 from garage_lite.core.store.bucket_settings import (
     CORS,
@@ -137,7 +139,11 @@ def read_website(
         found["rules"] = before["rules"]
     if rules:
         found["rules"] = [_read_rule(rule) for rule in rules]
-    return found
+    single_page, old = given.get("singlePage"), before or found
+    old_index = old["index_document"]
+    if single_page is None and rules is None and "rules" in found and index != old_index:
+        single_page = is_single_page(old) or None  # The rule follows the index document.
+    return found if single_page is None else with_single_page(found, single_page, old_index)
 
 
 def _read_redirect_all(given: WebsiteRedirectAll) -> RedirectAll:

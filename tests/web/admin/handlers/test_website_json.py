@@ -42,6 +42,27 @@ async def test_routing_rules(lone: Lone) -> None:
     assert shown["websiteConfig"]["routingRules"] == []
 
 
+async def test_a_single_page_application(lone: Lone) -> None:
+    async def save(index: str, **access: Any) -> tuple[bool, list[Any]]:
+        shown = await update(lone, bucket, enabled=True, indexDocument=index, **access)
+        return "singlePage" in shown["websiteConfig"], shown["websiteConfig"]["routingRules"]
+
+    def for_missing(code: int, key: str) -> Any:
+        redirect = {"HttpRedirectCode": code, "ReplaceKeyWith": key}
+        return {"Condition": {"HttpErrorCodeReturnedEquals": 404}, "Redirect": redirect}
+
+    bucket, own = await lone.bucket(), for_missing(302, "lost")
+    assert await save("i", singlePage=True) == (True, [for_missing(200, "i")])
+    assert await save("i", routingRules=[*RULES, own]) == (False, [*RULES, own])
+    for index, switch in (("i", True), ("j", True), ("k", None), ("k", None)):
+        rules = [*RULES, for_missing(200, index), own]
+        assert await save(index, singlePage=switch) == (True, rules)
+    assert await save("l", singlePage=False) == (False, [*RULES, own])
+    other_page = [for_missing(200, "app.html")]
+    assert await save("i", routingRules=other_page) == (False, other_page)
+    assert await save("j", singlePage=False) == (False, other_page)
+
+
 async def test_a_code_that_is_not_named_is_garages(lone: Lone) -> None:
     bucket = await lone.bucket()
     rule = {"Redirect": {"HostName": "example.net"}}

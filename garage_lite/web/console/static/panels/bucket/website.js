@@ -15,12 +15,17 @@ const SUGGESTED_CACHE_SECONDS = 10;
 export function Tab({ bucket, reload }) {
   const [on, setOn] = useState(bucket.websiteAccess);
   const config = bucket.websiteConfig ?? {};
+  const wasSinglePage = config.singlePage ?? false;
+  const otherRules = (config.routingRules?.length ?? 0) - Number(wasSinglePage);
   const submit = async (event) => {
     event.preventDefault();
     const fields = Object.fromEntries(new FormData(event.target));
     const websiteAccess = on
       ? { enabled: true, indexDocument: fields.index || "index.html", errorDocument: fields.error || null }
       : { enabled: false };
+    // Sent only if the user changed it, because it may have been set elsewhere meanwhile.
+    const singlePage = "singlePage" in fields;
+    if (on && singlePage !== wasSinglePage) websiteAccess.singlePage = singlePage;
     const update = (body) => change("UpdateBucket", body, { id: bucket.id });
     const save = async () => {
       await update({ websiteAccess });
@@ -42,9 +47,11 @@ export function Tab({ bucket, reload }) {
         <${Notice} kind="warn">${t("website.public")}<//>
         <${Field} label=${t("website.index")} hint=${t("website.index_hint")} name="index" defaultValue=${config.indexDocument ?? "index.html"} required />
         <${Field} label=${t("website.error")} hint=${t("website.error_hint")} name="error" defaultValue=${config.errorDocument ?? ""} placeholder="404.html" />
+        <label class="check"><input type="checkbox" name="singlePage" key=${wasSinglePage} defaultChecked=${wasSinglePage} />
+          <span>${t("website.single_page")}<br /><span class="hint">${t("website.single_page_hint")}</span></span></label>
         <${Field} label=${t("website.cache")} hint=${t("website.cache_hint")} name="cache" type="number" min="0" max="86400"
           defaultValue=${bucket.websiteCacheSeconds ?? (bucket.websiteAccess ? 0 : SUGGESTED_CACHE_SECONDS)} />`}
-      ${config.routingRules?.length > 0 && html`<p class="hint">${t("website.rules", { n: config.routingRules.length })}</p>`}
+      ${otherRules > 0 && html`<p class="hint">${t("website.rules", { n: otherRules })}</p>`}
       <div class="actions"><button class="button primary">${t("save")}</button></div>
     </form>
     ${bucket.websiteAccess && html`<${Addresses} bucket=${bucket} reload=${reload} />`}`;
