@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.local.backup_space import names_of
-from garage_lite.cli.shell.progress import ProgressLine
+from garage_lite.cli.shell.progress import ProgressLine, ProgressLog
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.terminal import is_terminal
 from garage_lite.core.health.backups import Progress
@@ -16,8 +16,10 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.time_left import Meter, amount_text
 from garage_lite.units import format_size
 
-LOG_SECONDS: Final = 10
-"""Interval of the progress lines when stderr is not a terminal."""
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import BackupGenerations, BackupRetention
+
+_REDRAW_SECONDS: Final = 0.1
 _PHASES: Final = {
     "connect": "Waiting for the destination",
     "snapshot": "Taking and checking a snapshot",
@@ -34,29 +36,35 @@ def progress_text(progress: Progress) -> str:
     if progress.percent is None:
         has_bytes = progress.phase in ("metadata", "verify", "restore") and progress.size
         return f"{text} ({amount_text(progress)})" if has_bytes else text
-    counts = f"{progress.done} of {progress.total}, " if progress.total else ""
-    return f"{text}: {progress.percent}% ({counts}{amount_text(progress) or format_size(0)})"
+    counts = f"{progress.done} of {progress.total}" if progress.total else ""
+    # An older node reports no total size, and does not count the blocks that it is still writing.
+    amount = "" if progress.phase == "blocks" and not progress.total_size else amount_text(progress)
+    return f"{text}: {progress.percent}% ({', '.join(filter(None, (counts, amount)))})"
 
 
 @contextlib.contextmanager
 def showing_progress(host: Host, *, estimate: bool = True) -> Iterator[Callable[[Progress], None]]:
-    """Update one line on a terminal. Elsewhere, print a line for each phase, for each tenth of it,
-    and every so often. Without `estimate`, the reports already have the time left."""
+    """Update one line on a terminal, or else print the lines that ProgressLog chooses. Without
+    `estimate`, the reports already have the time left."""
     line, on_terminal = ProgressLine(), is_terminal(sys.stderr)
-    shown, due_us, meter = ("", 0), 0, Meter(Progress(""))
+    log, meter = ProgressLog(host.clock.monotonic_us() / 1e6), Meter(Progress(""))
+    shown, due_s = ("", False), 0.0
 
     def report(progress: Progress) -> None:
-        nonlocal shown, due_us
-        now_us = host.clock.monotonic_us()
-        meter.update(progress, now_us / 1e6)
-        step = progress.phase, (progress.percent or 0) // 10
-        if step == shown and now_us < due_us:
+        nonlocal shown, due_s
+        now_s = host.clock.monotonic_us() / 1e6
+        meter.update(progress, now_s)
+        step = progress.phase, progress.percent == 100
+        if step == shown and now_s < due_s:
             return
-        shown, due_us = step, now_us + (100_000 if on_terminal else LOG_SECONDS * 10**6)
-        text = progress_text(meter.at(now_us / 1e6) if estimate else progress)
+        shown, due_s = step, now_s + _REDRAW_SECONDS
+        text = progress_text(meter.at(now_s) if estimate else progress)
         if on_terminal:
             line.show(text)
-        else:
+            return
+        if progress.percent is None and not log.has_shown(progress.phase):
+            text = progress_text(Progress(progress.phase))  # Its first bytes would pass for all.
+        if log.accepts(text, progress.phase, progress.percent, now_s):
             print(text, file=sys.stderr, flush=True)
 
     try:
@@ -65,13 +73,13 @@ def showing_progress(host: Host, *, estimate: bool = True) -> Iterator[Callable[
         line.clear()
 
 
-def retention_text(retention: Mapping[str, int]) -> str:
+def retention_text(retention: BackupRetention) -> str:
     periods = [f"{count} {name}" for name, count in retention.items() if count and name != "last"]
     last = "the last one" if retention["last"] == 1 else f"the last {retention['last']}"
     return ", ".join([last, *periods])
 
 
-def print_generations(found: Mapping[str, Any]) -> None:
+def print_generations(found: BackupGenerations) -> None:
     """Print a result of ListBackupGenerations. Each time selects its generation with --to."""
     rows: list[Row] = [("Time", "Made by", "Buckets", "Objects", "Size", "Stored", "State")]
     for each in found["generations"]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.import_users import import_users
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.cli.shell.inputs import ask, read_certificate
 from garage_lite.cli.shell.run import with_node
 from garage_lite.cli.shell.tables import Row, age, format_time, print_list, print_table
@@ -145,6 +145,8 @@ async def _follow(api: Api, first: ImportReport) -> ImportReport:
         refresh,
         lambda job: _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else ""),
         logged=True,
+        phase=lambda job: bool(job["retrying"]),
+        percent=lambda job: percent_of(job["counts"]["done"], job["counts"]["total"]),
         interrupted=f"\nThe node continues. To stop it, run: {_FOLLOW} --cancel",
         unreachable="The import cannot be followed: {}. A node that restarts resumes it."
         f" To see its state, run: {_FOLLOW}",

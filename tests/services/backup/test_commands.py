@@ -129,15 +129,6 @@ def test_a_terminal_is_asked_for_the_passphrase_of_an_encrypted_backup_only(mach
     assert scheduled["isEncrypted"] and scheduled["isPassphraseConfirmed"]
 
 
-def test_a_log_shows_the_progress_of_a_short_run(capsys):
-    with showing_progress(Host()) as report:
-        for done in range(1001):
-            report(Progress("blocks", done, 1000))
-    assert {str(n) for n in range(0, 101, 10)} <= set(
-        re.findall(r"(\d+)%", capsys.readouterr().err)
-    )
-
-
 @simulated
 async def test_a_lease_that_is_not_renewed_ends_the_hold_and_fails_the_run():
     host = SimHost()
