@@ -9,9 +9,16 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import TextIO
+
+
+def notice_stream() -> TextIO:
+    """Return the stream for text that must be read even with `--json`, such as a warning. That is
+    stdout, or stderr while `without_text` discards stdout."""
+    return sys.stderr if getattr(sys.stdout, "name", None) == os.devnull else sys.stdout
 
 
 class JsonOutput:

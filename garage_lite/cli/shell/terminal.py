@@ -6,6 +6,7 @@ import os
 import sys
 from typing import Final, TextIO
 
+from garage_lite.cli.shell.json_output import notice_stream
 from garage_lite.core.text.normalize import printable
 
 _RED: Final = "31"
@@ -19,8 +20,9 @@ def print_error(message: str) -> None:
 
 
 def print_warning(message: str) -> None:
-    """Print an empty line and `WARNING: message` to stdout."""
-    print(f"\n{_coloured('WARNING:', _YELLOW, sys.stdout)} {printable(message)}")
+    """Print an empty line and `WARNING: message` to stdout, or with `--json` to stderr."""
+    stream = notice_stream()
+    print(f"\n{_coloured('WARNING:', _YELLOW, stream)} {printable(message)}", file=stream)
 
 
 def printable_lines(text: str) -> str:
