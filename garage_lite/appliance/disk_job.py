@@ -22,7 +22,7 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from itertools import filterfalse
-from typing import Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.data_locations import METADATA
@@ -47,8 +47,13 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import METALOG
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.backup.host import Host, is_within, parent_of
+from garage_lite.web.admin.api import NodeCall, Response, ops
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, Rollback
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import DiskJob as Report
+    from garage_lite.web.admin.api.disks import LocalRemoveDiskRequest
 
 log = logging.getLogger(__name__)
 
@@ -73,7 +78,7 @@ class NodeControl(Protocol):
         """Stop the node and return True, or return False because the process restarts for that."""
         ...
 
-    async def call_node(self, operation: str, body: dict[str, Any]) -> Any:
+    async def call_node(self, call: NodeCall[Response]) -> Response | None:
         """Return the result of an admin operation on this node, or None while it does not run."""
         ...
 
@@ -185,7 +190,7 @@ class DiskJobRunner:
                 raise Conflict(coded("replace.no_rollback", "There is no old disk to go back to."))
             self._is_going_back = True
             try:
-                is_down = await self._node.call_node("GetDiskJobs", {}) is None
+                is_down = await self._node.call_node(ops.GetDiskJobs()) is None
                 if not (is_down and await self._node.stop_for_job()):
                     raise Conflict(
                         coded(
@@ -400,7 +405,7 @@ class DiskJobRunner:
     async def _empty(self, job: DiskJob) -> None:
         """Follow the node's own job, which continues by itself after a restart."""
         while job.is_running:  # `go_back` ends it.
-            answer = await self._node.call_node("GetDiskJobs", {})
+            answer = await self._node.call_node(ops.GetDiskJobs())
             if answer is None:
                 if not job.is_emptying:  # Otherwise the node must cancel its own job first.
                     self._check_canceled(job)
@@ -409,7 +414,7 @@ class DiskJobRunner:
             await self._pause()
         raise _Canceled
 
-    async def _follow_node(self, job: DiskJob, reports: list[dict[str, Any]]) -> bool:
+    async def _follow_node(self, job: DiskJob, reports: list[Report]) -> bool:
         """Start or cancel the node's job as necessary. Return whether it has finished."""
         report = next((each for each in reversed(reports) if each["path"] == job.plan.data), None)
         if report is None or not job.is_emptying:  # A report may be that of an earlier job.
@@ -420,28 +425,28 @@ class DiskJobRunner:
             return False
         job.report = report
         if report["state"] == JobState.FAILED:
-            raise DataDirError(report["error"])
+            raise DataDirError(report["error"] or "")
         if report["state"] == JobState.CANCELED:
             raise _Canceled
         if job.is_canceled and report["state"] != JobState.FINISHED:
             try:
-                await self._node.call_node("CancelDiskJob", {"disk": job.plan.data})
+                await self._node.call_node(ops.CancelDiskJob({"disk": job.plan.data}))
             except (GarageLiteError, AdminError) as error:
                 log.warning("The job can't be canceled: %s", error.message)
                 job.is_canceled = False
-        return bool(report["state"] == JobState.FINISHED)
+        return report["state"] == JobState.FINISHED
 
     async def _start_emptying(self, job: DiskJob) -> bool:
         """Return False while the old disk is out of reach, unless the owner has given it up."""
-        body = {"disk": job.plan.data, "target": job.plan.target or None}
+        body: LocalRemoveDiskRequest = {"disk": job.plan.data, "target": job.plan.target or None}
         job.awaited = ""
         try:
-            return await self._node.call_node("RemoveDisk", body) is not None
+            return await self._node.call_node(ops.RemoveDisk(body)) is not None
         except (GarageLiteError, AdminError) as error:
             if getattr(error.message, "code", None) != _UNAVAILABLE:
                 raise
         if job.is_gone:
-            return await self._node.call_node("RemoveDisk", body | {"gone": True}) is not None
+            return await self._node.call_node(ops.RemoveDisk({**body, "gone": True})) is not None
         job.awaited = job.plan.data
         return False
 
@@ -451,7 +456,7 @@ class DiskJobRunner:
             lambda text: disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
         )
         await self._mark(plan.metadata)
-        while job.is_running and await self._node.call_node("GetDiskJobs", {}) is None:
+        while job.is_running and await self._node.call_node(ops.GetDiskJobs()) is None:
             await self._pause()  # The node knows the backups.
         if not job.is_running:
             raise _Canceled

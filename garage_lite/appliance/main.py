@@ -22,7 +22,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
@@ -83,7 +83,7 @@ from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
-from garage_lite.web.admin.protocol.fields import AdminFields
+from garage_lite.web.admin.api import NodeCall, Response
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
@@ -296,10 +296,11 @@ class Appliance:
             self.failure = ""
             return True
 
-    async def call_node(self, operation: str, body: dict[str, Any]) -> Any:
+    async def call_node(self, call: NodeCall[Response]) -> Response | None:
         if self._running is None or (node := self._console_listeners.console.node) is None:
             return None
-        return await node.admin.operations[operation].run(node.admin, AdminFields(body))
+        response: Response = await node.admin.operations[call.name].run(node.admin, call.request)
+        return response
 
     def backup_folders(self) -> list[str]:
         disks = () if self._node is None else self._node.disks

@@ -92,7 +92,8 @@ class Box:
         self.is_up = False
         return True
 
-    async def call_node(self, operation, body):
+    async def call_node(self, call):
+        operation, body = call.name, call.request
         if not self.is_up:
             return None
         if operation == "GetDiskJobs":

@@ -46,7 +46,9 @@ def test_a_run_of_a_minute_shows_each_tenth(capsys):
 
 def test_a_run_of_a_month_prints_few_lines_although_its_connection_keeps_failing(capsys):
     times = [*range(600), *range(600, MONTH + 1, 3000), MONTH]
-    reports = [(t, Progress("connect") if n % 7 == 3 else blocks(t, MONTH)) for n, t in enumerate(times)]
+    reports = [
+        (t, Progress("connect") if n % 7 == 3 else blocks(t, MONTH)) for n, t in enumerate(times)
+    ]
     lines = logged(capsys, [*reports, (MONTH + 1, blocks(MONTH, MONTH))])
     assert 11 <= len(lines) <= 35 and "100%" in lines[-1]
 

@@ -36,12 +36,16 @@ COMMANDS: Final = (
         flag("--verify", "Also verify the data that is already there, and replace what is damaged"),
         _FORCE,
         run="local.backup:create_backup",
+        shows=True,
+        examples=("/mnt/usb/backup", "/mnt/usb/backup --encrypt --leave-out scratch"),
     ),
     command(
         "backup list",
         "List the generations of a backup",
         _DESTINATION,
         run="local.backup:list_generations",
+        shows=True,
+        examples=("/mnt/usb/backup",),
     ),
     command(
         "backup verify",
@@ -49,6 +53,8 @@ COMMANDS: Final = (
         _DESTINATION,
         BANDWIDTH,
         run="local.backup:verify_backup",
+        shows=True,
+        examples=("/mnt/usb/backup",),
     ),
     command(
         "backup restore",
@@ -65,6 +71,8 @@ COMMANDS: Final = (
         BANDWIDTH,
         flag("--trial", "Restore a copy that does nothing in the name of the original"),
         run="local.backup:restore_backup",
+        shows=True,
+        examples=("/mnt/usb/backup", "/mnt/usb/backup --into /srv/restored --trial"),
     ),
     command(
         "backup end-trial",
@@ -80,6 +88,8 @@ COMMANDS: Final = (
         Positional("PREFIX", "A folder, with its final slash", required=False),
         value_option("--to", "TIME", "Use the newest generation at or before this time"),
         run="remote.backup_files:browse",
+        shows=True,
+        examples=("/mnt/usb/backup", "/mnt/usb/backup photos 2025/"),
     ),
     command(
         "backup restore-files",
@@ -92,6 +102,11 @@ COMMANDS: Final = (
         value_option("--into", "BUCKET", "Restore into this bucket, which is created if necessary"),
         flag("--overwrite", "Also replace the objects that differ from the backup"),
         run="remote.backup_files:restore_files",
+        shows=True,
+        examples=(
+            "/mnt/usb/backup photos --prefix 2025/",
+            "/mnt/usb/backup photos --key cat.jpg --overwrite",
+        ),
     ),
     command(
         "backup schedule",
@@ -106,12 +121,18 @@ COMMANDS: Final = (
         flag("--off", "Turn the backups to DEST off, or all scheduled backups"),
         _FORCE,
         run="local.backup_schedule:schedule",
+        shows=True,
+        examples=(
+            "/mnt/usb/backup --every 6h",
+            "https://s3.example.com/backups/home --add --bandwidth 500K",
+        ),
     ),
     command(
         "backup confirm",
         "Type a generated passphrase back, to confirm that you have it",
         _DESTINATION,
         run="local.backup_schedule:confirm",
+        examples=("friend:alice",),
     ),
     command(
         "backup passphrase",
@@ -119,29 +140,36 @@ COMMANDS: Final = (
         _DESTINATION,
         flag("--choose", "Type a new passphrase instead of getting a generated one"),
         run="local.backup_passphrase:change",
+        shows=True,
+        examples=("/mnt/usb/backup",),
     ),
     command(
         "backup run",
         "Run the scheduled backups now",
         Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
         run="local.backup_schedule:run_now",
+        shows=True,
+        examples=("friend:alice",),
     ),
     command(
         "backup pause",
         "Pause the scheduled runs, checks and file restores",
         Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
         run="local.backup_schedule:pause",
+        examples=("friend:alice",),
     ),
     command(
         "backup resume",
         "Continue what was paused",
         Positional("DEST", "Only this scheduled destination", required=False, kind="file"),
         run="local.backup_schedule:resume",
+        examples=("friend:alice",),
     ),
     command(
         "backup status",
         "Show the schedule and the last backup",
         fails_if="a backup failed or is overdue",
         run="local.backup_schedule:status",
+        shows=True,
     ),
 )

@@ -11,13 +11,21 @@ COMMANDS: Final = (
         "List the cluster keys used for SSE-S3",
         fails_if="a key is missing or the key file can't be used",
         run="local.cluster_key:list_keys",
+        shows=True,
     ),
-    command("cluster-key rotate", "Use a new key for new objects", run="local.cluster_key:rotate"),
+    command(
+        "cluster-key rotate",
+        "Use a new key for new objects",
+        run="local.cluster_key:rotate",
+        shows=True,
+    ),
     command(
         "cluster-key import",
         "Restore lost cluster keys on a running node",
         Positional("FILE", "A recovery kit, a backup folder or a key file", kind="file"),
         run="local.cluster_key:import_keys",
+        shows=True,
+        examples=("kit.txt", "/mnt/usb/backup"),
     ),
     command(
         "cluster-key give-up",

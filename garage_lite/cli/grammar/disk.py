@@ -21,6 +21,8 @@ COMMANDS: Final = (
         ALL_NODES,
         ON_NODE,
         run="remote.disks:list_disks",
+        shows=True,
+        examples=("--all-nodes",),
     ),
     command(
         "disk acknowledge",
@@ -28,6 +30,7 @@ COMMANDS: Final = (
         DISK,
         ON_NODE,
         run="remote.disks:acknowledge",
+        examples=("/mnt/disk1",),
     ),
     command(
         "disk replace",
@@ -37,6 +40,7 @@ COMMANDS: Final = (
         *_JOB_OPTIONS,
         flag("--force", "Use NEW even if it is on the system disk, the old disk or a backup disk"),
         run="remote.disk_replace:replace",
+        examples=("/mnt/old /mnt/new",),
     ),
     command(
         "disk remove",
@@ -46,6 +50,7 @@ COMMANDS: Final = (
         *_JOB_OPTIONS,
         ON_NODE,
         run="remote.disk_replace:remove",
+        examples=("/mnt/old", "/mnt/dead --gone --yes"),
     ),
     command(
         "disk cancel",
@@ -55,11 +60,13 @@ COMMANDS: Final = (
         flag("--yes", "Confirm --go-back"),
         ON_NODE,
         run="remote.disk_replace:cancel",
+        examples=("/mnt/old",),
     ),
     command(
         "disk status",
         "Show the progress or the outcome of emptying a disk",
         ON_NODE,
         run="remote.disk_replace:status",
+        shows=True,
     ),
 )

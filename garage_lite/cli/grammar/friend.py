@@ -18,6 +18,8 @@ COMMANDS: Final = (
         value_option("--expires-in", "DURATION", "How long the code is valid [7d]"),
         flag("--quiet", "Print only the code", "-q"),
         run="local.friend:invite",
+        shows=True,
+        examples=("alice --space 200GB",),
     ),
     command(
         "friend add",
@@ -29,8 +31,15 @@ COMMANDS: Final = (
         LEAVE_OUT,
         flag("--no-backup", "Do not schedule a backup yet"),
         run="local.friend:add",
+        shows=True,
+        examples=("- --name bob --space 200GB",),
     ),
-    command("friend list", "List the friends and their space", run="local.friend:list_friends"),
+    command(
+        "friend list",
+        "List the friends and their space",
+        run="local.friend:list_friends",
+        shows=True,
+    ),
     command(
         "friend remove",
         "End a friend's access, and the backups to that friend",
@@ -38,12 +47,15 @@ COMMANDS: Final = (
         flag("--delete-backup", "Also delete the friend's backup on this box"),
         flag("--yes", "Confirm the removal"),
         run="local.friend:remove",
+        examples=("alice --yes",),
     ),
     command(
         "friend recovery-code",
         "Show the code with which a new box reaches your backup at a friend's",
         _NAME,
         run="local.friend:recovery_code",
+        shows=True,
+        examples=("alice",),
     ),
     command(
         "friend history",
@@ -51,6 +63,7 @@ COMMANDS: Final = (
         Positional("CODE", "The recovery code"),
         value_option("--before", "TIME", "Print a code for the backup as it was before this time"),
         run="local.friend:history",
+        shows=True,
     ),
     command(
         "friend import",
@@ -58,6 +71,7 @@ COMMANDS: Final = (
         _NAME,
         Positional("DIR", "An encrypted backup folder that the node can read", kind="file"),
         run="local.friend:import_backup",
+        examples=("alice /mnt/usb/alice",),
     ),
     command(
         "friend export",
@@ -65,6 +79,13 @@ COMMANDS: Final = (
         _NAME,
         Positional("DIR", "A new or empty folder that the node can write to", kind="file"),
         run="local.friend:export_backup",
+        examples=("alice /mnt/usb/alice",),
     ),
-    command("friend cancel", "Stop a running import or export", _NAME, run="local.friend:cancel"),
+    command(
+        "friend cancel",
+        "Stop a running import or export",
+        _NAME,
+        run="local.friend:cancel",
+        examples=("alice",),
+    ),
 )

@@ -10,11 +10,14 @@ COMMANDS: Final = (
         "Save this node's identity in an encrypted file; not a backup",
         value_option("--output", "FILE", "File to write the recovery kit to", "-o"),
         run="local.recovery:create",
+        shows=True,
+        examples=("--output kit.txt",),
     ),
     command(
         "recovery-kit restore",
         "Restore a stopped node's identity, but not its files",
         Positional("FILE", "Recovery kit file", kind="file"),
         run="local.recovery:restore",
+        examples=("kit.txt",),
     ),
 )

@@ -47,6 +47,7 @@ COMMANDS: Final = (
         Positional("WHAT", "Type of repair", choices=_REPAIRS),
         Positional("STEP", "Scrub command", required=False, choices=_SCRUB_STEPS),
         run="remote.maintenance:repair",
+        examples=("--yes scrub start", "--yes --all-nodes blocks"),
     ),
     command(
         "offline-repair",
@@ -69,6 +70,8 @@ COMMANDS: Final = (
         ),
         _data_dirs("to check instead of the configured ones"),
         run="local.doctor:doctor",
+        shows=True,
+        examples=("--blocks", "--repair --report report.json"),
     ),
     command(
         "export",
@@ -85,5 +88,7 @@ COMMANDS: Final = (
         value_option("--to", "TIME", "Use the newest generation at or before this time"),
         BANDWIDTH,
         run="local.export:export",
+        shows=True,
+        examples=("photos /mnt/usb/photos", "photos ./photos --from-backup /mnt/usb/backup"),
     ),
 )

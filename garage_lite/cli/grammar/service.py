@@ -36,6 +36,7 @@ COMMANDS: Final = (
         ),
         flag("--default-bucket", "Create the bucket GARAGE_DEFAULT_BUCKET for that key"),
         run="local.server:server",
+        examples=("--single-node", "/data"),
     ),
     command(
         "quick-start",
@@ -70,18 +71,21 @@ COMMANDS: Final = (
             kind="file",
         ),
         run="local.appliance:appliance",
+        examples=("--directory /srv/garage-lite",),
     ),
     command(
         "setup-code",
         "Print the setup code for setting the console's first password",
         _DIRECTORY,
         run="local.appliance:setup_code",
+        shows=True,
     ),
     command(
         "reset-admin",
         "Reset the console password, and print a code to set a new one",
         _DIRECTORY,
         run="local.appliance:reset_admin",
+        shows=True,
     ),
     command(
         "update",
@@ -92,5 +96,6 @@ COMMANDS: Final = (
             "SOURCE", "An .update file, or a folder or https URL that contains one", kind="file"
         ),
         run="local.update:update",
+        examples=("/mnt/usb",),
     ),
 )

@@ -12,6 +12,7 @@ backup_*       the commands of the schedule, and the input and output of all `ba
 cluster_key    the `cluster-key` commands
 export         `export`
 doctor         offline check and repair of a stopped node
+stopped_node   the lock for commands that need the node stopped
 update         `update`
 schema         `admin-api-schema`
 unsupported    Garage's offline database commands, which do not apply here

@@ -51,7 +51,9 @@ def setup_code(context: Context) -> None:
             if claimed
             else f"There is no setup code in {directory}: it is created when the node first starts."
         )
-    print(code.decode("ascii", "replace").strip())
+    text = code.decode("ascii", "replace").strip()
+    context.json.show({"code": text})
+    print(text)
 
 
 def reset_admin(context: Context) -> None:
@@ -74,6 +76,7 @@ def reset_admin(context: Context) -> None:
         give_to(f"{directory}/{RESET_NAME}", owner.st_uid, owner.st_gid)
     except OSError as error:
         raise CommandFailed(f"can't write to {directory}: {error.strerror}") from error
+    context.json.show({"code": code})
     print(f"Open the console and set a new password with this code: {code}")
 
 

@@ -10,6 +10,7 @@ import shlex
 import sys
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
 
 from garage_lite.cli.local.backup_location import (
     absolute_path,
@@ -42,7 +43,7 @@ from garage_lite.services.backup.errors import VERIFY_ADVICE
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.left_out import BucketChanges, left_out_of, listed
-from garage_lite.services.backup.listing import generations_json
+from garage_lite.services.backup.listing import generation_json, generations_json
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.older_node import OlderNodeSource
 from garage_lite.services.backup.opening import NoBackup, describe
@@ -53,8 +54,13 @@ from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore import restore
 from garage_lite.services.backup.scheduled import changed_retention, old_versions
 from garage_lite.services.backup.source import BackupSource, stopped_node
+from garage_lite.services.backup.space_operations import old_versions_json
+from garage_lite.services.backup.verify import Verified
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import BackupOldVersions
 
 
 def _optional_path(path: str | None) -> str | None:
@@ -87,11 +93,35 @@ def _print_lines(lines: Iterable[str]) -> None:
         print(printable(line))
 
 
+class _Run(NamedTuple):
+    """What `backup create` has done."""
+
+    location: Location
+    created: Created
+    directories: list[str]
+    """The node's directories, if they are known to be on this machine."""
+    old_versions: BackupOldVersions | None = None
+    generated_passphrase: str | None = None
+
+
 def create_backup(context: Context) -> None:
     host = Host()
     with showing_progress(host) as report:
-        location, created, directories = asyncio.run(_create(context, host, report))
+        run = asyncio.run(_create(context, host, report))
+    location, created = run.location, run.created
     generation, path = created.generation, location.address
+    context.json.show(
+        {
+            "destination": path,
+            "isEncrypted": location.must_be_encrypted,
+            "generatedPassphrase": run.generated_passphrase,
+            "generation": generation_json(generation),
+            "blocks": generation.summary.blocks,
+            "copiedBlocks": created.copied_blocks,
+            "writtenBytes": created.copied_bytes,
+            "oldVersions": run.old_versions,
+        }
+    )
     copied = f"Copied {created.copied_blocks} of {generation.summary.blocks} blocks"
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
     if left_out := left_out_of(generation):
@@ -108,19 +138,22 @@ def create_backup(context: Context) -> None:
     print(printable(f"The backup in {path} is complete: {_contents(generation)}."))
     if not location.must_be_encrypted:
         print("It holds the node's keys and secrets unencrypted: keep it private.")
-    devices = {os.stat(nearest_existing(host.files, each)).st_dev for each in directories}
+    devices = {os.stat(nearest_existing(host.files, each)).st_dev for each in run.directories}
     if location.is_folder and os.stat(path).st_dev in devices:
         print_warning("The backup is on the same disk as the node. It is lost if that disk fails.")
 
 
-async def _create(
-    context: Context, host: Host, report: Report
-) -> tuple[Location, Created, list[str]]:
-    """Also return the node's directories, if they are known to be on this machine."""
+async def _create(context: Context, host: Host, report: Report) -> _Run:
     values, changes = context.values, given_retention(context)
     retention = changed_retention(None, changes)
+    generated: list[str] = []
     location = await location_of(
-        context, host, values["dest"], encrypt=values["encrypt"], may_be_new=True
+        context,
+        host,
+        values["dest"],
+        encrypt=values["encrypt"],
+        may_be_new=True,
+        on_generated=generated.append,
     )
     caches = None if context.flags.rpc_host else command_caches(host, context.config)
     location = replace(location, cache=caches)
@@ -130,7 +163,7 @@ async def _create(
             old = (await describe(host, location)).root
         retention = changed_retention(old, changes)
 
-    async def run(*, prune_first: bool) -> tuple[Location, Created, list[str]]:
+    async def run(*, prune_first: bool) -> _Run:
         async with _source(context, host, location.address) as source:
             if isinstance(source, OlderNodeSource):
                 print_warning(
@@ -151,7 +184,8 @@ async def _create(
                 retention=retention if changes else None,
                 buckets=buckets,
             )
-        return location, created, [] if context.flags.rpc_host else [*source.claimant.directories]
+        directories = [] if context.flags.rpc_host else [*source.claimant.directories]
+        return _Run(location, created, directories)
 
     try:
         done = await with_sound_cache(lambda: run(prune_first=False))
@@ -160,17 +194,18 @@ async def _create(
             await _expire_old_versions(host, location)
             raise
         done = await with_sound_cache(lambda: run(prune_first=True))
-    await _expire_old_versions(host, location)
-    return done
+    versions = await _expire_old_versions(host, location)
+    return done._replace(old_versions=versions, generated_passphrase=next(iter(generated), None))
 
 
-async def _expire_old_versions(host: Host, location: Location) -> None:
+async def _expire_old_versions(host: Host, location: Location) -> BackupOldVersions | None:
     try:
-        found = await old_versions(host, location)
+        found = old_versions_json(await old_versions(host, location))
     except BackupFailed as error:  # The backup itself is not affected.
         print_warning(error.message)
-    else:
-        print_versions(None if found is None else found._asdict())
+        return None
+    print_versions(found)
+    return found
 
 
 def _drops_generations(root: Root, retention: Retention) -> bool:
@@ -211,7 +246,9 @@ def list_generations(context: Context) -> None:
         return
     host = Host()
     location = asyncio.run(location_of(context, host, context.values["dest"]))
-    print_generations(generations_json(asyncio.run(describe(host, location))))
+    found = generations_json(asyncio.run(describe(host, location)))
+    context.json.show(found)
+    print_generations(found)
 
 
 def verify_backup(context: Context) -> None:
@@ -233,20 +270,41 @@ def verify_backup(context: Context) -> None:
     _print_lines(damage.named)
     _print_lines(f"In an older generation, {text}" for text in verified.older_damage.named)
     _print_lines(verified.advice)
-    if damage.count:
+    error = _verification_error(verified, path)
+    older = verified.older_damage
+    context.json.show(
+        {
+            "destination": path,
+            "isIntact": error is None,
+            "error": error,
+            "node": verified.root.owner.node,
+            "generation": generation_json(
+                generation, is_damaged=bool(damage.blocks or damage.metadata)
+            ),
+            "problems": verified.problems,
+            "damage": {"count": damage.count, "examples": damage.named},
+            "olderDamage": {"count": older.count, "examples": older.named},
+            "advice": verified.advice,
+        }
+    )
+    if error is not None:
+        raise CommandFailed(error)
+    print("Every file of the backup is intact.")
+
+
+def _verification_error(verified: Verified, path: str) -> str | None:
+    if count := verified.damage.count:
         option = "" if verified.is_noted else "--verify "
-        raise CommandFailed(
-            f"The backup is damaged (files or blocks affected: {damage.count}). To repair it"
+        return (
+            f"The backup is damaged (files or blocks affected: {count}). To repair it"
             f" from the node, run: garage-lite backup create {option}{shlex.quote(path)}"
         )
     if verified.problems:
-        raise CommandFailed(
-            "The backup is incomplete: the node had lost the data listed above."
-            + _last_complete(verified.root, path)
-        )
+        kept = _last_complete(verified.root, path)
+        return f"The backup is incomplete: the node had lost the data listed above.{kept}"
     if verified.older_damage.count:
-        raise CommandFailed("The newest generation is intact, but older ones are damaged.")
-    print("Every file of the backup is intact.")
+        return "The newest generation is intact, but older ones are damaged."
+    return None
 
 
 def restore_backup(context: Context) -> int:
@@ -281,6 +339,18 @@ def restore_backup(context: Context) -> int:
     generation, plan = done.generation, done.plan
     is_damaged = done.missing_blocks > generation.lost_blocks or (
         generation.is_complete and not done.is_complete
+    )
+    context.json.show(
+        {
+            "node": done.node,
+            "metadataDir": plan.metadata_dir,
+            "generation": generation_json(generation, is_damaged=is_damaged),
+            "isComplete": done.is_complete,
+            "missingBlocks": done.missing_blocks,
+            "lacking": done.lacking,
+            "notes": plan.notes,
+            "startCommand": plan.start_command,
+        }
     )
     _print_lines(
         [

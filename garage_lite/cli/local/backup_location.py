@@ -5,12 +5,14 @@ from __future__ import annotations
 import getpass
 import os
 import sys
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.json_output import notice_stream
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
@@ -125,9 +127,13 @@ def prompt_passphrase(prompt: str) -> str:
 
 
 def show_passphrase(passphrase: str) -> None:
-    print(f"The passphrase of this backup is:\n\n    {passphrase}\n")
-    print("Write it down and keep it away from this machine. It is not shown again, and")
-    print("nothing can be restored without it.", flush=True)
+    print(
+        f"The passphrase of this backup is:\n\n    {passphrase}\n\n"
+        "Write it down and keep it away from this machine. It is not shown again, and\n"
+        "nothing can be restored without it.",
+        file=notice_stream(),
+        flush=True,
+    )
 
 
 def warn_if_weak(passphrase: str) -> None:
@@ -140,7 +146,13 @@ def warn_unencrypted(address: str) -> None:
 
 
 async def location_of(
-    context: Context, host: Host, text: str, *, encrypt: bool = False, may_be_new: bool = False
+    context: Context,
+    host: Host,
+    text: str,
+    *,
+    encrypt: bool = False,
+    may_be_new: bool = False,
+    on_generated: Callable[[str], None] = lambda _: None,
 ) -> Location:
     """Return a location with all that is needed to open it. Raises CommandFailed, GarageLiteError.
 
@@ -176,6 +188,7 @@ async def location_of(
         if may_be_new and location.encrypt and location.passphrase is None:
             passphrase = new_passphrase(host.entropy.token)
             show_passphrase(passphrase)
+            on_generated(passphrase)
             location = replace(location, passphrase=passphrase)
         elif may_be_new and location.encrypt and location.passphrase is not None:
             warn_if_weak(location.passphrase)

@@ -7,7 +7,7 @@ import asyncio
 import shlex
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.local.backup_location import (
     address_of,
@@ -17,6 +17,7 @@ from garage_lite.cli.local.backup_location import (
     warn_if_weak,
 )
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.json_output import notice_stream
 from garage_lite.cli.shell.run import with_node
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import FRIEND_PREFIX
@@ -25,6 +26,10 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.services.backup.passphrase_change import change_without_node, visitor
 from garage_lite.services.friends.codes import looks_like_code
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import ChangeBackupPassphraseRequest
 
 NEW_VARIABLE: Final = "GARAGE_BACKUP_NEW_PASSPHRASE"
 _STILL_OPEN: Final = {
@@ -40,9 +45,12 @@ def change(context: Context) -> None:
         raise CommandFailed("A recovery code only reads a backup. Give friend:NAME on the node.")
     address = address_of(context.values["dest"])
     if is_scheduled := asyncio.run(_is_scheduled(context, address)):
-        asyncio.run(with_node(_through_node, context))
+        generated = asyncio.run(with_node(_through_node, context))
     else:
-        asyncio.run(_directly(context))
+        generated = asyncio.run(_directly(context))
+    context.json.show(
+        {"destination": address, "isScheduled": is_scheduled, "generatedPassphrase": generated}
+    )
     print("Whoever has the old passphrase and an earlier copy can still read all of the backup.")
     if is_scheduled or not address.startswith("/"):
         print(_STILL_OPEN[address[0]])
@@ -53,7 +61,7 @@ def change(context: Context) -> None:
 
 async def _is_scheduled(context: Context, address: str) -> bool:
     async def addresses(_: Context, api: Api) -> list[str]:
-        known = (await api.call_by_name("GetBackupStatus")).get("destinations", ())
+        known = (await api.call(ops.GetBackupStatus())).get("destinations", ())
         return [each["destination"] for each in known]
 
     try:
@@ -78,33 +86,41 @@ def _chosen(context: Context) -> str | None:
     return passphrase
 
 
-async def _change(context: Context, apply: Callable[[str, bool], Awaitable[object]]) -> bool:
-    """Return whether the new passphrase was generated. It is shown before anything needs it."""
+async def _change(context: Context, apply: Callable[[str, bool], Awaitable[object]]) -> str | None:
+    """Return the new passphrase if it was generated. It is shown before anything needs it."""
     chosen = _chosen(context)
     passphrase = chosen or new_passphrase(Host().entropy.token)
     if chosen is None:
-        print(f"The new passphrase will be:\n\n    {passphrase}\n")
-        print("Write it down and keep it away from this machine. Keep the old one until", end=" ")
-        print("the change has succeeded.", flush=True)
+        print(
+            f"The new passphrase will be:\n\n    {passphrase}\n\n"
+            "Write it down and keep it away from this machine. Keep the old one until the change"
+            " has succeeded.",
+            file=notice_stream(),
+            flush=True,
+        )
     await apply(passphrase, chosen is None)
     print("The passphrase is changed. Replace your recovery sheet.")
-    return chosen is None
+    return passphrase if chosen is None else None
 
 
-async def _through_node(context: Context, api: Api) -> None:
+async def _through_node(context: Context, api: Api) -> str | None:
     address = address_of(context.values["dest"])
 
     async def apply(passphrase: str, is_generated: bool) -> None:
-        field = "generatedPassphrase" if is_generated else "passphrase"
-        request = {"destination": address, field: passphrase}
-        await api.call_by_name("ChangeBackupPassphrase", request, named=False)
+        request: ChangeBackupPassphraseRequest = {"destination": address}
+        if is_generated:
+            request["generatedPassphrase"] = passphrase
+        else:
+            request["passphrase"] = passphrase
+        await api.call(ops.ChangeBackupPassphrase(request), named=False)
 
-    if await _change(context, apply):
+    if generated := await _change(context, apply):
         print(printable(f"Type it back with: garage-lite backup confirm {shlex.quote(address)}"))
+    return generated
 
 
-async def _directly(context: Context) -> None:
+async def _directly(context: Context) -> str | None:
     host = Host()
     location = await location_of(context, host, context.values["dest"])
     claimant = await visitor(host, location)
-    await _change(context, lambda new, _: change_without_node(host, location, claimant, new))
+    return await _change(context, lambda new, _: change_without_node(host, location, claimant, new))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.cli.local.backup_location import (
     address_of,
@@ -41,8 +41,18 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.units import format_size, parse_duration_ms
+from garage_lite.web.admin.api import Operation, ops
 
-Json = dict[str, Any]
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import (
+        BackupDestination,
+        BackupProgress,
+        BackupRetention,
+        BackupSelection,
+        BackupStatus,
+        SetBackupScheduleRequest,
+    )
+
 _WAITING: Final = {
     "run": "a backup",
     "verification": "a verification",
@@ -53,42 +63,63 @@ _WAITING: Final = {
     "others": "because the node is busy with other destinations",
     "lock": "because the backup was in use; it is tried again later",
 }
-_REQUESTED: Final = {"StartBackup": "isRunRequested", "VerifyBackup": "isVerificationRequested"}
 _INTERVALS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d"}
+
+
+class Scheduled(NamedTuple):
+    """The result of `set_destination`."""
+
+    status: BackupStatus
+    destination: BackupDestination | None
+    """None from a node that has only one scheduled folder."""
+    generated_passphrase: str | None
 
 
 async def schedule(context: Context, api: Api) -> None:
     values = context.values
     address = None if values["dest"] is None else address_of(values["dest"])
-    settings = {
-        "add": values["add"] or None,
-        "encrypt": values["encrypt"] or None,
-        "retention": given_retention(context) or None,
-        "bandwidth": values["bandwidth"],
-        **given_buckets(context),
-        **_given_rotation(context),
-    }
-    settings = {name: value for name, value in settings.items() if value is not None}
+    settings = _given_settings(context)
     if (settings or values["every"]) if values["off"] else address is None:
         raise CommandFailed("Specify the backup folder, or pass only --off.")
     if values["off"] or address is None:
-        return await _turn_off(api, address)
+        return await _turn_off(context, api, address)
     is_only_folder = address.startswith("/") and not settings
     every = values["every"] or ("1d" if is_only_folder else None)
-    request = {"destination": address, "force": values["force"], **settings}
+    request: SetBackupScheduleRequest = {"force": values["force"], **settings}
     if every is not None:
         duration = _INTERVALS.get(every.lower(), every)
         request["intervalSeconds"] = parsed(parse_duration_ms, duration, "--every: ") // 1000
-    found = await set_destination(context, api, request)
-    if given_passphrase(context) and not found.get("isEncrypted"):
+    found, own, generated = await set_destination(context, api, address, request)
+    context.json.show({**found, "generatedPassphrase": generated})
+    if given_passphrase(context) and not (own and own["isEncrypted"]):
         warn_unencrypted(address)
-    interval = _interval(found["intervalSeconds"])
-    print(printable(f"The node backs itself up into {found['destination']} every {interval}."))
-    print_plan(found)
+    if (planned := own or found["schedule"]) is not None:
+        interval = _interval(planned["intervalSeconds"])
+        print(printable(f"The node backs itself up into {address} every {interval}."))
+    if own is not None:
+        print_plan(own)
     print("`garage-lite backup status` shows the progress.")
 
 
-def _given_rotation(context: Context) -> Json:
+def _given_settings(context: Context) -> SetBackupScheduleRequest:
+    values = context.values
+    settings: SetBackupScheduleRequest = {}
+    if values["add"]:
+        settings["add"] = True
+    if values["encrypt"]:
+        settings["encrypt"] = True
+    if counts := given_retention(context):
+        retention: BackupRetention = {}
+        for name in ("last", "daily", "weekly", "monthly"):
+            if name in counts:
+                retention[name] = counts[name]
+        settings["retention"] = retention
+    if values["bandwidth"] is not None:
+        settings["bandwidth"] = values["bandwidth"]
+    return {**settings, **given_buckets(context), **_given_rotation(context)}
+
+
+def _given_rotation(context: Context) -> SetBackupScheduleRequest:
     values = context.values
     if values["no_rotate"] and (values["rotate"] or values["rotate_with"]):
         raise CommandFailed("Pass --no-rotate without --rotate and --rotate-with.")
@@ -100,26 +131,29 @@ def _given_rotation(context: Context) -> Json:
     return {"rotate": False} if values["no_rotate"] else {}
 
 
-async def _turn_off(api: Api, address: str | None) -> None:
-    await api.call_by_name(
-        "SetBackupSchedule", {"remove": True, "destination": address}, named=False
+async def _turn_off(context: Context, api: Api, address: str | None) -> None:
+    found = await api.call(
+        ops.SetBackupSchedule({"remove": True, "destination": address}), named=False
     )
+    context.json.show({**found, "generatedPassphrase": None})
     if address is None:
         print("Scheduled backups are off. The folder keeps its last backup.")
     else:
         print(printable(f"Backups into {address} are off. It keeps its generations."))
 
 
-async def set_destination(context: Context, api: Api, request: Json) -> Json:
-    """Call SetBackupSchedule with the secrets that it needs, and return the destination's status.
+async def set_destination(
+    context: Context, api: Api, address: str, settings: SetBackupScheduleRequest
+) -> Scheduled:
+    """Call SetBackupSchedule with the secrets that it needs.
 
     This prompts for the passphrase of an existing backup, and shows that of a new one.
     """
-    address, request = request["destination"], dict(request)
+    request: SetBackupScheduleRequest = {**settings}
     if credentials := given_credentials(context, address):
-        request.update(
-            zip(("accessKeyId", "secretAccessKey", "sessionToken"), credentials, strict=False)
-        )
+        request["accessKeyId"], request["secretAccessKey"], *token = credentials
+        if token:
+            request["sessionToken"] = token[0]
     if region := given_region(context, address):
         request["region"] = region
     generated = new_passphrase(Host().entropy.token)
@@ -128,25 +162,27 @@ async def set_destination(context: Context, api: Api, request: Json) -> Json:
     elif request.get("encrypt") or not address.startswith("/"):
         request["generatedPassphrase"] = generated
     if address.startswith("/") and "intervalSeconds" in request:
-        request["folder"] = request.pop("destination")  # which an older node understands too
+        request["folder"] = address  # which an older node understands too
+    else:
+        request["destination"] = address
     try:
-        found = await api.call_by_name("SetBackupSchedule", request, named=False)
+        found = await api.call(ops.SetBackupSchedule(request), named=False)
     except CommandFailed as error:
         if passphrase or getattr(error.__cause__, "code", None) != "PassphraseRequired":
             raise
-        request["passphrase"] = ask_passphrase(address)
-        found = await api.call_by_name("SetBackupSchedule", request, named=False)
-    if found.get("usedGeneratedPassphrase"):
+        request["passphrase"] = passphrase = ask_passphrase(address)
+        found = await api.call(ops.SetBackupSchedule(request), named=False)
+    if is_generated := found.get("usedGeneratedPassphrase"):
         show_passphrase(generated)
         quoted = shlex.quote(address)
         print(printable(f"Then type it back with: garage-lite backup confirm {quoted}") + "\n")
     own = _of(found, address)
-    if "passphrase" in request and own and own["isEncrypted"] and not own["generations"]:
-        warn_if_weak(request["passphrase"])
-    return own or {**found["schedule"], "destination": address}
+    if passphrase and own and own["isEncrypted"] and not own["generations"]:
+        warn_if_weak(passphrase)
+    return Scheduled(found, own, generated if is_generated else None)
 
 
-def _of(status: Json, address: str | None) -> Json | None:
+def _of(status: BackupStatus, address: str | None) -> BackupDestination | None:
     known = status.get("destinations", ())
     return next((each for each in known if each["destination"] == address), None)
 
@@ -154,8 +190,9 @@ def _of(status: Json, address: str | None) -> Json | None:
 async def confirm(context: Context, api: Api) -> None:
     address = address_of(context.values["dest"])
     typed = given_passphrase(context) or ask_passphrase(address)
-    request = {"destination": address, "passphrase": typed}
-    await api.call_by_name("ConfirmBackupPassphrase", request, named=False)
+    await api.call(
+        ops.ConfirmBackupPassphrase({"destination": address, "passphrase": typed}), named=False
+    )
     print("The passphrase is correct.")
 
 
@@ -164,7 +201,7 @@ async def end_trial(context: Context, api: Api) -> None:
         "This node will write to the original's backups and act in its name. Stop the original for"
         " good, and add --yes to confirm."
     )
-    await api.call_by_name("EndTrialRestore", named=False)
+    await api.call(ops.EndTrialRestore(), named=False)
     print("Restart the node. It then continues the backups, and everything else is on again.")
 
 
@@ -179,7 +216,8 @@ async def run_now(context: Context, api: Api) -> int:
     """Start the scheduled backups, or one of them, wait for them, and print the status."""
     text = context.values["dest"]
     address = None if text is None else address_of(text)
-    found = await _start_and_wait(api, "StartBackup", address)
+    found = await _start_and_wait(api, ops.StartBackup, address)
+    context.json.show(found)
     _print_status(found)
     asked = [
         each for each in found.get("destinations", ()) if address in (None, each["destination"])
@@ -190,66 +228,83 @@ async def run_now(context: Context, api: Api) -> int:
 
 
 async def pause(context: Context, api: Api) -> None:
-    for address in await _set_paused(context, api, "PauseBackup"):
+    for address in await _set_paused(context, api, ops.PauseBackup):
         print(printable(f"Backups into {address} are paused."))
     print("They stay paused, also after a restart, until `garage-lite backup resume`.")
 
 
 async def resume(context: Context, api: Api) -> None:
-    for address in await _set_paused(context, api, "ResumeBackup"):
+    for address in await _set_paused(context, api, ops.ResumeBackup):
         print(printable(f"Backups into {address} continue."))
 
 
-async def _set_paused(context: Context, api: Api, operation: str) -> list[str]:
+async def _set_paused(
+    context: Context, api: Api, operation: Operation[BackupSelection, BackupStatus]
+) -> list[str]:
     text = context.values["dest"]
-    request = None if text is None else {"destination": address_of(text)}
-    found = await api.call_by_name(operation, request, named=False)
-    return [each["destination"] for each in ([request] if request else found["destinations"])]
+    address = None if text is None else address_of(text)
+    found = await api.call(operation(_selection(address)), named=False)
+    return [address] if address else [each["destination"] for each in found["destinations"]]
 
 
-async def _start_and_wait(api: Api, operation: str, address: str | None) -> Json:
-    requested = _REQUESTED[operation]
+def _selection(address: str | None) -> BackupSelection:
+    return {} if address is None else {"destination": address}
 
-    def is_running(status: Json) -> bool:
+
+async def _start_and_wait(
+    api: Api, operation: Operation[BackupSelection, BackupStatus], address: str | None
+) -> BackupStatus:
+    is_verification = operation is ops.VerifyBackup
+
+    def is_running(status: BackupStatus) -> bool:
         own = [e for e in status.get("destinations", ()) if address in (None, e["destination"])]
-        if all(requested in each for each in own) and own:  # An earlier release does not say.
-            return any(each[requested] and each["pausedAt"] is None for each in own)
+        if own and all(
+            "isRunRequested" in each for each in own
+        ):  # An earlier release does not say.
+            return any(
+                _is_requested(each, is_verification) and each["pausedAt"] is None for each in own
+            )
         if address is None:
-            return bool(status["isRunning"])
+            return status["isRunning"]
         return any(each["state"] != "idle" for each in own)
 
-    def show(report: Callable[[Progress], None], status: Json) -> None:
+    def show(report: Callable[[Progress], None], status: BackupStatus) -> None:
         if progress := (_of(status, address) or status)["progress"]:
             report(_progress_of(progress))
 
-    request = None if address is None else {"destination": address}
-    first: Json = await api.call_by_name(operation, request, named=False)
+    first = await api.call(operation(_selection(address)), named=False)
     for each in first.get("destinations", ()):
         if address is None and each.get("pausedAt"):
             print_warning(f"{each['destination']} is left out, because it is paused.")
     with showing_progress(Host(), estimate=False) as report:
-        last: Json = await follow(
+        last = await follow(
             first,
             is_running,
-            lambda _: api.call_by_name("GetBackupStatus"),
+            lambda _: api.call(ops.GetBackupStatus()),
             lambda status: show(report, status),
             pause=0.25,
             unreachable="{}. See `garage-lite backup status` when the node is back.",
         )
     for before in first.get("destinations", ()):
         if address in (None, before["destination"]) and not before.get("pausedAt"):
-            _check_not_canceled(operation, before, _of(last, before["destination"]))
+            _check_not_canceled(before, _of(last, before["destination"]), is_verification)
     return last
 
 
-def _check_not_canceled(operation: str, before: Json, after: Json | None) -> None:
+def _is_requested(destination: BackupDestination, is_verification: bool) -> bool:
+    return destination["isVerificationRequested" if is_verification else "isRunRequested"]
+
+
+def _check_not_canceled(
+    before: BackupDestination, after: BackupDestination | None, is_verification: bool
+) -> None:
     """Raise CommandFailed if a destination's job has ended without a result."""
     address = before["destination"]
     if after is None:
         raise CommandFailed(f"It was canceled, because {address} is no longer a destination.")
-    if after.get("pausedAt") and after[_REQUESTED[operation]]:
+    if after.get("pausedAt") and _is_requested(after, is_verification):
         raise CommandFailed(f"{address} was paused. `garage-lite backup resume` continues the job.")
-    is_awaited = operation == "VerifyBackup" and before["state"] != "idle"
+    is_awaited = is_verification and before["state"] != "idle"
     if is_awaited and after["lastVerification"] == before["lastVerification"]:
         raise CommandFailed("The verification was canceled.")
 
@@ -257,48 +312,57 @@ def _check_not_canceled(operation: str, before: Json, after: Json | None) -> Non
 async def verify_on_node(context: Context, api: Api) -> None:
     """Verify a destination that only the node can reach."""
     address = address_of(context.values["dest"])
-    found = _of(await _start_and_wait(api, "VerifyBackup", address), address)
-    result = found and found["lastVerification"]
+    found = _of(await _start_and_wait(api, ops.VerifyBackup, address), address)
+    result = found["lastVerification"] if found else None
     if not result or result["isSample"]:
         raise CommandFailed("The verification was canceled.")
+    context.json.show(
+        {"destination": address, "isIntact": result["error"] is None, "error": result["error"]}
+    )
     if result["error"] is not None:
         raise CommandFailed(result["error"])
     print("Every file of the backup is intact.")
 
 
 async def list_on_node(context: Context, api: Api) -> None:
-    request = {"destination": address_of(context.values["dest"])}
-    print_generations(await api.call_by_name("ListBackupGenerations", request, named=False))
+    address = address_of(context.values["dest"])
+    found = await api.call(ops.ListBackupGenerations({"destination": address}), named=False)
+    context.json.show(found)
+    print_generations(found)
 
 
-def _progress_of(shown: Json) -> Progress:
+def _progress_of(shown: BackupProgress) -> Progress:
     progress = Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
     total, left = shown.get("totalBytes") or 0, shown.get("secondsLeft")
     return progress._replace(total_size=total, seconds_left=left)
 
 
 async def status(context: Context, api: Api) -> int:
-    found = await api.call_by_name("GetBackupStatus")
+    found = await api.call(ops.GetBackupStatus())
+    context.json.show(found)
     _print_status(found)
     return _exit_code(found)
 
 
-def _exit_code(status: Json) -> int:
+def _exit_code(status: BackupStatus | BackupDestination) -> int:
     """Return 1 if the last scheduled backup failed or the next is overdue."""
     return int(status["lastError"] is not None or status["isOverdue"])
 
 
-def _print_status(found: Json) -> None:
+def _print_status(found: BackupStatus) -> None:
     """Print a block of lines for each destination."""
     destinations, planned = found.get("destinations", ()), found["schedule"]
     if len(destinations) > 1:
         blocks = [
-            [*_state_rows(each, each, each["destination"]), *_setting_rows(each)]
+            [
+                *_state_rows(each, each, (each["destination"], each["intervalSeconds"])),
+                *_setting_rows(each),
+            ]
             for each in destinations
         ]
     else:
-        state = {**next(iter(destinations), {}), **found}
-        blocks = [_state_rows(state, planned, planned and planned["folder"])]
+        target = (planned["folder"], planned["intervalSeconds"]) if planned else None
+        blocks = [_state_rows(found, next(iter(destinations), None), target)]
         blocks[0] += [row for each in destinations for row in _setting_rows(each)]
     if buckets := found.get("inNoBackup"):
         blocks[-1].append(("In no backup:", names_of(buckets)))
@@ -312,27 +376,33 @@ def _print_status(found: Json) -> None:
         print_table(rows)
 
 
-def _state_rows(state: Json, planned: Json | None, address: str | None) -> list[Row]:
-    """`state` is the whole status, or that of one destination."""
+def _state_rows(
+    state: BackupStatus | BackupDestination,
+    own: BackupDestination | None,
+    planned: tuple[str, int] | None,
+) -> list[Row]:
+    """`state` is the whole status, or that of the destination `own`. `planned` has its address and
+    its interval."""
     good, error, progress = state["lastGood"], state["lastError"], state["progress"]
     rows: list[Row] = [("Schedule:", "none"), ("Last good backup:", "none")]
+    address, activity = planned and planned[0], own and own.get("state")
     if planned is not None:
-        rows[0] = ("Schedule:", f"every {_interval(planned['intervalSeconds'])} into {address}")
+        rows[0] = ("Schedule:", f"every {_interval(planned[1])} into {address}")
     if good is not None:
         totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
         place = good.get("folder", address)
         rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {place} ({totals})")
-    if good is None and progress and state.get("state") == "running":
+    if good is None and progress and activity == "running":
         rows[1] = (rows[1][0], "none; the first backup is in progress")
-    if paused := state.get("pausedAt"):
+    if own and (paused := own.get("pausedAt")):
         rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
-    if restore := state.get("restoreProgress"):
-        phase = "Paused" if state.get("isRestorePaused") else restore["phase"]
+    if own and (restore := own.get("restoreProgress")):
+        phase = "Paused" if own.get("isRestorePaused") else restore["phase"]
         rows.append(("File restore:", progress_text(_progress_of(restore)._replace(phase=phase))))
-    if waiting := state.get("waiting"):
+    if own and (waiting := own.get("waiting")):
         job, reason = (_WAITING.get(each, each) for each in (waiting["job"], waiting["reason"]))
         rows.append(("Waiting:", f"{job}, {reason}"))
-    elif (progress or state.get("isRunning")) and state.get("state") != "waiting":
+    elif (progress or state.get("isRunning")) and activity != "waiting":
         rows.append(("Running:", progress_text(_progress_of(progress)) if progress else "yes"))
     if error is not None:
         rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
@@ -341,7 +411,7 @@ def _state_rows(state: Json, planned: Json | None, address: str | None) -> list[
     return rows
 
 
-def _setting_rows(destination: Json) -> list[Row]:
+def _setting_rows(destination: BackupDestination) -> list[Row]:
     keeps = retention_text(destination["retention"])
     if destination["suggestsHistory"]:
         keeps += " (to keep more, see `garage-lite backup schedule --help`)"

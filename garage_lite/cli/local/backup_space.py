@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time
@@ -11,21 +11,34 @@ from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
 
-Json = Mapping[str, Any]
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import (
+        BackupDestination,
+        BackupEstimate,
+        BackupNamedBucket,
+        BackupOldVersions,
+        BackupShortage,
+        SetBackupScheduleRequest,
+    )
 
 
-def given_buckets(context: Context) -> dict[str, list[str]]:
+def given_buckets(context: Context) -> SetBackupScheduleRequest:
     """Return the fields of SetBackupSchedule for --leave-out and --include."""
-    fields = {"leaveOut": context.values["leave_out"], "include": context.values.get("include")}
-    return {name: list(texts) for name, texts in fields.items() if texts}
+    fields: SetBackupScheduleRequest = {}
+    if names := context.values["leave_out"]:
+        fields["leaveOut"] = list(names)
+    if names := context.values.get("include"):
+        fields["include"] = list(names)
+    return fields
 
 
-def names_of(buckets: Iterable[Json]) -> str:
+def names_of(buckets: Iterable[BackupNamedBucket]) -> str:
     return printable(", ".join(each["name"] for each in buckets))
 
 
-def versions_text(found: Json) -> str:
+def versions_text(found: BackupOldVersions) -> str:
     days = format_count(found["days"], "day")
     if found["problem"] is None:
         return f"The bucket has versioning. A lifecycle rule removes deleted files after {days}."
@@ -36,12 +49,12 @@ def versions_text(found: Json) -> str:
     )
 
 
-def print_versions(found: Json | None) -> None:
+def print_versions(found: BackupOldVersions | None) -> None:
     if found is not None:
         (print if found["problem"] is None else print_warning)(versions_text(found))
 
 
-def _shortage_text(found: Json) -> str:
+def _shortage_text(found: BackupShortage) -> str:
     return (
         f"The next run has about {format_size(found['neededBytes'])} to send before compression,"
         f" but only {format_size(found['freeBytes'])} are free there. Leave buckets out with"
@@ -49,7 +62,7 @@ def _shortage_text(found: Json) -> str:
     )
 
 
-def print_plan(destination: Json) -> None:
+def print_plan(destination: BackupDestination) -> None:
     """Print what the owner should know about a destination that was just scheduled."""
     if buckets := destination.get("leftOut"):
         print(f"It leaves out these buckets: {names_of(buckets)}.")
@@ -60,7 +73,7 @@ def print_plan(destination: Json) -> None:
         print_warning(_shortage_text(shortage))
 
 
-def space_rows(destination: Json) -> list[Row]:
+def space_rows(destination: BackupDestination) -> list[Row]:
     """Return the rows of `backup status`. An older node lacks these fields."""
     rows: list[Row] = []
     if buckets := destination.get("leftOut"):
@@ -79,40 +92,38 @@ def space_rows(destination: Json) -> list[Row]:
     return rows
 
 
-def is_away(destination: Json) -> bool:
-    return bool((destination.get("rotation") or {}).get("isAway"))
+def is_away(destination: BackupDestination) -> bool:
+    rotation = destination.get("rotation")
+    return rotation is not None and rotation["isAway"]
 
 
-async def estimate(api: Api, leave_out: Sequence[str] = ()) -> Json | None:
+async def estimate(api: Api, leave_out: Sequence[str] = ()) -> BackupEstimate | None:
     """Return None if the node is older, or its cluster can't count now, since this is only advice.
     With buckets to leave out, raise CommandFailed instead, as for an unknown name."""
     try:
-        found: Json = await api.call_by_name(
-            "GetBackupEstimate", {"leaveOut": [*leave_out]}, named=False
-        )
+        return await api.call(ops.GetBackupEstimate({"leaveOut": [*leave_out]}), named=False)
     except CommandFailed as error:
         if leave_out:
             raise
         print_warning(f"The space that a backup needs can't be estimated. {error}")
         return None
-    return found
 
 
-def offer_text(found: Json, space: int) -> str:
+def offer_text(found: BackupEstimate, space: int) -> str:
     """Say what an offer of space is enough for."""
     factor = found["spaceFactor"]
     rule = f"With its history, a backup needs about {factor} times the size of its files"
     return f"{rule}, so {format_size(space)} suit {format_size(int(space / factor))} of files."
 
 
-def need_text(found: Json) -> str:
+def need_text(found: BackupEstimate) -> str:
     return (
         f"This box has {format_size(found['bytes'])} to back up, for which a friend should offer"
         f" about {format_size(found['spaceAtFriend'])}."
     )
 
 
-def warn_of_small_offer(found: Json, space: int) -> None:
+def warn_of_small_offer(found: BackupEstimate, space: int) -> None:
     if space < found["spaceAtFriend"]:
         effect = "the first backup" if space < found["bytes"] else "its history"
         print_warning(

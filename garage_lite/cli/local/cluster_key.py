@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.local.backup_location import location_of
 from garage_lite.cli.local.recovery import read_phrase
@@ -20,17 +20,24 @@ from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, un
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.settings import saved_files
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster_keys import ClusterKeyInfo
+    from garage_lite.web.admin.api.cluster_keys import ClusterKeys as KeyListing
 
 
 async def list_keys(context: Context, api: Api) -> int:
     """Print the keys. The exit code is 1 if a key is missing or the key file can't be used."""
-    found = await api.call_by_name("ListClusterKeys")
+    found = await api.call(ops.ListClusterKeys())
+    context.json.show(found)
     _print(found)
     return int(bool(found["fileError"]) or any(key["isMissing"] for key in found["keys"]))
 
 
 async def rotate(context: Context, api: Api) -> None:
-    found = await api.call_by_name("RotateClusterKey", named=False)
+    found = await api.call(ops.RotateClusterKey(), named=False)
+    context.json.show(found)
     print(f"New objects are encrypted with cluster key {found['keys'][0]['id']}.")
     print("Existing objects keep their key, which stays on the nodes.")
     print('If that key was exposed, follow "If it was exposed" on the manual\'s page "Encryption".')
@@ -39,11 +46,12 @@ async def rotate(context: Context, api: Api) -> None:
 
 async def import_keys(context: Context, api: Api) -> None:
     keys = await asyncio.to_thread(_read_keys, context, context.values["file"])
-    request = {"keyFile": encode_key_file(keys).decode()}
-    found = await api.call_by_name("ImportClusterKeys", request, named=False)
-    for key in found["keys"]:
-        if key["id"] in keys:
-            print(f"Imported cluster key {key['id']}.")
+    text = encode_key_file(keys).decode()
+    found = await api.call(ops.ImportClusterKeys({"keyFile": text}), named=False)
+    imported = [key["id"] for key in found["keys"] if key["id"] in keys]
+    context.json.show({**found, "imported": imported})
+    for key_id in imported:
+        print(f"Imported cluster key {key_id}.")
     _print(found)
 
 
@@ -52,7 +60,7 @@ async def give_up(context: Context, api: Api) -> None:
         "Objects that were encrypted with this key stay unreadable, and the next backup"
         " replaces one that may still hold it. Pass --yes if it is lost for good."
     )
-    await api.call_by_name("GiveUpClusterKey", {"id": context.values["id"]}, named=False)
+    await api.call(ops.GiveUpClusterKey({"id": context.values["id"]}), named=False)
     print("The key is no longer reported as missing. Its objects stay unreadable.")
 
 
@@ -94,7 +102,7 @@ def _read_keys(context: Context, path: str) -> ClusterKeys:
     return keys
 
 
-def _print(found: dict[str, Any]) -> None:
+def _print(found: KeyListing) -> None:
     keys = found["keys"]
     if keys:
         rows: list[Row] = [("ID", "Created", "State", "Nodes", "In a kit or backup")]
@@ -116,7 +124,7 @@ def _print(found: dict[str, Any]) -> None:
         print("A key is missing: start a node with it, or run `garage-lite cluster-key import`.")
 
 
-def _state(key: dict[str, Any]) -> str:
+def _state(key: ClusterKeyInfo) -> str:
     if key["isMissing"]:
         return "missing"
     if key["isCurrent"] and key["nodes"]:

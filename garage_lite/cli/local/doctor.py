@@ -12,16 +12,16 @@ import os
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from garage_lite import __version__
+from garage_lite.cli.local.stopped_node import while_stopped
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core import optional
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.disk.losses import LOSSES_NAME
 from garage_lite.core.disk.pack.doctor import HEADER_CHECK
 from garage_lite.core.errors import GarageLiteError
@@ -48,6 +48,10 @@ _SHOWN_MAX: Final = 100
 """Maximum number of findings to print. The report file contains more."""
 _NICENESS: Final = 10
 _SHOWN_NOTES: Final = MANUAL_CHECKS | {HEADER_CHECK, CLUSTER_KEY_CHECK}
+_WHILE_RUNNING: Final = (
+    "While the node runs, `garage-lite troubles` shows its problems, and"
+    " `garage-lite repair --yes scrub start` checks its blocks."
+)
 
 
 def doctor(context: Context) -> int:
@@ -69,14 +73,14 @@ def doctor(context: Context) -> int:
             Host().keeping_owner(directory, (".", METALOG, LOSSES_NAME, "lock"))
             if context.values["repair"]
             else nullcontext(),
-            locked(directory, to_write=context.values["repair"]),
+            while_stopped(directory, to_write=context.values["repair"], advice=_WHILE_RUNNING),
         ):
             to_write = context.values["repair"]
             require_access(directory, offline_node.data_dirs, to_write=to_write, all_blocks=True)
             result = examine_node(offline_node, context.values["repair"])
         line.clear()
         if report is not None:
-            _write_report(report, offline_node, result)
+            _write_report(report, _report(offline_node, result))
     except (CommandFailed, GarageLiteError, OSError) as error:
         line.clear()
         sys.stdout.flush()
@@ -84,6 +88,8 @@ def doctor(context: Context) -> int:
         return EXIT_COULD_NOT_RUN
     for warning in _file_system_warnings(offline_node):
         print(f"Warning: {file_system_text(warning)}", file=sys.stderr)
+    if context.json.is_wanted:
+        context.json.show(_report(offline_node, result) | _more(result, context.values["repair"]))
     _print(result, context.values["repair"], offline_node.verify)
     return EXIT_OK if result.findings.sound else EXIT_DAMAGED
 
@@ -217,10 +223,10 @@ def _advice(result: DoctorResult, repaired: bool) -> str:
     return " ".join(sentences)
 
 
-def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) -> None:
-    """Write the JSON report. It contains no secrets, but it names damaged buckets and objects."""
+def _report(offline_node: OfflineNode, result: DoctorResult) -> dict[str, object]:
+    """Return the JSON report. It contains no secrets, but it names damaged buckets and objects."""
     findings = result.findings
-    document: dict[str, Any] = {
+    return {
         "version": __version__,
         "time": datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds"),
         "metadataDir": offline_node.metadata_dir,
@@ -243,6 +249,20 @@ def _write_report(path: str, offline_node: OfflineNode, result: DoctorResult) ->
         "unreadable": result.unreadable,
         "unreadableCount": result.unreadable_count,
     }
+
+
+def _more(result: DoctorResult, repaired: bool) -> dict[str, object]:
+    """Return what the text has besides the report."""
+    return {
+        "warnings": result.warnings,
+        "hasOpenLoss": bool(result.open_losses),
+        "openLosses": [line for loss in result.open_losses for line in loss.details],
+        "hasOtherCopies": result.has_other_copies,
+        "advice": None if result.findings.sound else _advice(result, repaired),
+    }
+
+
+def _write_report(path: str, document: dict[str, object]) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:
         json.dump(document, file, indent=2)

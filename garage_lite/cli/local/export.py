@@ -9,12 +9,14 @@ import hashlib
 import os
 import sys
 from collections.abc import Sequence
-from typing import Final
+from dataclasses import asdict
+from typing import Final, TextIO
 
 from garage_lite.cli import INTERRUPTED
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.inputs import read_file
+from garage_lite.cli.shell.json_output import notice_stream
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
@@ -62,6 +64,7 @@ def export(context: Context) -> int:
         raise CommandFailed(str(error)) from error
     finally:
         output.clear()
+    context.json.show(_result(totals, context.values["dir"], output))
     _print_totals(totals, context.values["dir"], output)
     if not totals.complete:
         raise CommandFailed("the export is incomplete. The lines above and the manifest say why.")
@@ -76,16 +79,28 @@ class _Output:
         self.clear = self.progress.clear
         self._renamed = self.failed_in_backup = self.not_sent = 0
         self.is_backup = False
+        self.source: dict[str, str] = {}
+        """Where the objects come from, for --json."""
+        self.problems: list[Record] = []
+        """The first records of damage and of objects that were not exported."""
 
-    def line(self, text: str) -> None:
+    def warn(self, text: str) -> None:
+        self.line(f"WARNING: {text}", notice_stream())
+
+    def line(self, text: str, stream: TextIO | None = None) -> None:
         """Print one line. Characters that the terminal would act on or cannot show are escaped."""
         shown = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
         encoding = sys.stdout.encoding or "utf-8"
         self.clear()
-        print(shown.encode(encoding, "backslashreplace").decode(encoding), flush=True)
+        print(shown.encode(encoding, "backslashreplace").decode(encoding), file=stream, flush=True)
 
     def record(self, record: Record) -> None:
         status = record.get("status")
+        is_problem = record["type"] == "damage" or (
+            status == "failed" and record["reason"] != NOT_SENT
+        )
+        if is_problem and len(self.problems) < _FAILED_SHOWN_MAX:
+            self.problems.append(record)
         if record["type"] == "damage":
             self.line(f"Damage: {record['reason']}")
         elif status == "failed" and record["reason"] == NOT_SENT:
@@ -107,7 +122,7 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
     async with contextlib.AsyncExitStack() as stack:
         source = await _open_source(context, stack, output)
         for warning in source.bucket.warnings:
-            output.line(f"WARNING: {warning}")
+            output.warn(warning)
         kind = {OnlineSource: "node", OfflineSource: "disks"}.get(type(source), "backup")
         header = bucket_record(source.bucket, kind, all_versions, SystemClock().now_ms())
         try:
@@ -133,8 +148,8 @@ async def _export(context: Context, keys: dict[str, CustomerKey], output: _Outpu
         except GarageLiteError as error:
             raise CommandFailed(f"{error.message}\n{_RESUME}") from error
         if folder.lacks_dates:
-            output.line(
-                f"WARNING: The dates of the files in {path} could not be set, so they show the time"
+            output.warn(
+                f"The dates of the files in {path} could not be set, so they show the time"
                 " of the export. The manifest has the objects' dates. On exFAT or FAT, only root"
                 " and the user for whom the disk is mounted (uid=) can set dates."
             )
@@ -179,10 +194,12 @@ async def _open_source(
             if_running = f"It cannot be reached: {error}"
         else:
             source = await OnlineSource.open(client, name)
+            output.source = {"kind": "node", "node": node}
             output.line(f"Exporting {name} through the running node {node[:16]}.")
             return source
     if not await in_thread(_lock_metadata, metadata_dir, stack):
         raise CommandFailed(f"a node is running on {metadata_dir}. {if_running}")
+    output.source = {"kind": "disks", "metadataDir": metadata_dir}
     output.line(f"Exporting {name} from the disks of the stopped node in {metadata_dir}.")
     output.progress.show("Reading the metadata")
     files = LocalFiles()
@@ -204,6 +221,7 @@ async def _open_backup(
     from garage_lite.services.backup.generations import choose, shown_time
     from garage_lite.services.backup.host import Host
     from garage_lite.services.backup.opening import open_repository
+    from garage_lite.web.admin.protocol.fields import format_date
 
     host, values, name = Host(), context.values, context.values["bucket"]
     others = (values["rpc_host"], values["metadata_dir"], values["data_dir"] or None)
@@ -217,7 +235,8 @@ async def _open_backup(
         await in_thread(_check_outside, values["dir"], [location.address], "the backup")
     repository = await stack.enter_async_context(open_repository(host, location))
     generation = choose(repository.root, at_ms=at_ms, partial=True)
-    made = shown_time(generation)
+    made, made_at = shown_time(generation), format_date(generation.summary.made_ms)
+    output.source = {"kind": "backup", "destination": location.address, "madeAt": made_at}
     output.line(f"Exporting {name} from the backup in {location.address}, as of {made}.")
     output.progress.show("Reading the metadata")
     return await stack.enter_async_context(backup_source(repository, generation, name, keys))
@@ -287,6 +306,19 @@ def _customer_key(path: str) -> CustomerKey:
         raise CommandFailed(f"{path} does not hold an SSE-C key: 32 bytes, raw, base64 or hex")
     digest = hashlib.md5(key, usedforsecurity=False).digest()
     return CustomerKey(key, base64.b64encode(digest).decode())
+
+
+def _result(totals: Totals, path: str, output: _Output) -> dict[str, object]:
+    """Return the result for --json. The manifest has a record of every object."""
+    return {
+        "source": output.source,
+        "directory": path,
+        "manifest": os.path.join(path, STATE_DIRECTORY, MANIFEST),
+        "isComplete": totals.complete,
+        **asdict(totals),
+        "notSent": output.not_sent,
+        "problems": output.problems,
+    }
 
 
 def _print_totals(totals: Totals, path: str, output: _Output) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Literal
 
 from garage_lite.cli.local.backup_location import absolute_path, announce_wait
 from garage_lite.cli.local.backup_schedule import set_destination
@@ -18,7 +18,7 @@ from garage_lite.cli.local.backup_space import (
     warn_of_small_offer,
 )
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.cli.shell.inputs import parsed, read_file
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.times import parse_time
@@ -28,9 +28,19 @@ from garage_lite.services.friends.protocol import VAULT_DAYS
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.fields import format_date
 
-Json = dict[str, Any]
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import SetBackupScheduleRequest
+    from garage_lite.web.admin.api.friends import (
+        AddFriendRequest,
+        Friend,
+        FriendCopy,
+        FriendThere,
+        InviteFriendRequest,
+        RemoveFriendRequest,
+    )
 
 
 def _space(text: str | None) -> int:
@@ -41,15 +51,17 @@ def _space(text: str | None) -> int:
 
 async def invite(context: Context, api: Api) -> None:
     values = context.values
+    if values["quiet"] and context.json.is_wanted:
+        raise CommandFailed("Pass only one of --quiet and --json.")
     if values["space"] is None:
         advice = f" {offer_text(found, 200 * 10**9)}" if (found := await estimate(api)) else ""
         raise CommandFailed(
             f"Say how much space you offer, such as --space 200GB, or --space none.{advice}"
         )
-    request = {"name": values["name"], "space": _space(values["space"])}
+    request: InviteFriendRequest = {"name": values["name"], "space": _space(values["space"])}
     if (duration := values["expires_in"]) is not None:
         request["expiresInSecs"] = parsed(parse_duration_ms, duration, "--expires-in: ") // 1000
-    made = await api.call_by_name("InviteFriend", request, named=False)
+    made = await api.call(ops.InviteFriend(request), named=False)
     if made["isLocalOnly"]:
         print(
             f"Warning: The code holds only local addresses ({', '.join(made['addresses'])}), so it"
@@ -63,7 +75,9 @@ async def invite(context: Context, api: Api) -> None:
     option = "" if request["space"] else " --space SIZE"
     print(f"Send this to {made['name']}, to paste into the console or to run:")
     print(f"\n    garage-lite friend add {made['code']}{option}\n")
-    if found := await estimate(api):
+    found = await estimate(api)
+    context.json.show({**made, "estimate": found})
+    if found:
         if request["space"]:
             print(offer_text(found, request["space"]))
         if found["bytes"]:
@@ -78,21 +92,29 @@ async def add(context: Context, api: Api) -> None:
     if text == "-":
         text = decode_or_guess(read_file("-", 64 * 1024, stdin=True))[0]
     code, space = codes.decode(text), _space(values["space"])
-    settings: Json = {"add": True, **given_buckets(context)}
+    settings: SetBackupScheduleRequest = {"add": True, **given_buckets(context)}
     if values["bandwidth"] is not None:
         settings["bandwidth"] = normal_bandwidth(values["bandwidth"])
     if values["leave_out"] and values["no_backup"]:
         raise CommandFailed("--leave-out needs a backup. Give it to `backup schedule` later.")
     found = await estimate(api, values["leave_out"])
-    request = {"code": code.encode(), "name": values["name"], "space": space}
-    friend = await api.call_by_name("AddFriend", request, named=False)
+    request: AddFriendRequest = {"code": code.encode(), "name": values["name"], "space": space}
+    friend = await api.call(ops.AddFriend(request), named=False)
     name, there = friend["name"], friend["there"]
     print(f"{name} is now a friend of this box.")
     if space:
         print(f"{name} has {format_size(space)} here.")
         if found:
             print(offer_text(found, space))
+    result: dict[str, object] = {
+        "friend": friend,
+        "estimate": found,
+        "isScheduled": False,
+        "generatedPassphrase": None,
+        "recoveryCode": None,
+    }
     if there is None:
+        context.json.show(result)
         return
     if there["space"] is not None:
         print(f"You have {format_size(there['space'])} there.")
@@ -101,24 +123,29 @@ async def add(context: Context, api: Api) -> None:
     later = f"To back up there: garage-lite backup schedule friend:{name} --add"
     if not values["no_backup"]:
         try:
-            await set_destination(context, api, {"destination": f"friend:{name}", **settings})
+            scheduled = await set_destination(context, api, f"friend:{name}", settings)
         except CommandFailed as error:
             raise CommandFailed(f"No backup is scheduled yet. {error}\n{later}") from error
+        result |= {"isScheduled": True, "generatedPassphrase": scheduled.generated_passphrase}
     print(later if values["no_backup"] else f"The node backs itself up to {name} every day.")
     print("After a loss of this box, you need the passphrase and this recovery code:")
-    print(f"\n    {await _recovery_code(api, name)}")
+    recovery_text = await _recovery_code(api, name)
+    context.json.show(result | {"recoveryCode": recovery_text})
+    print(f"\n    {recovery_text}")
 
 
 async def _recovery_code(api: Api, name: str) -> str:
-    found = await api.call_by_name("GetFriendRecoveryCode", {"name": name}, named=False)
-    return str(found["recoveryCode"])
+    found = await api.call(ops.GetFriendRecoveryCode({"name": name}), named=False)
+    return found["recoveryCode"]
 
 
 async def recovery_code(context: Context, api: Api) -> None:
-    print(await _recovery_code(api, context.values["name"]))
+    code = await _recovery_code(api, context.values["name"])
+    context.json.show({"recoveryCode": code})
+    print(code)
 
 
-def _usage(status: Json | None) -> tuple[str, str]:
+def _usage(status: FriendThere | None) -> tuple[str, str]:
     if status is None:
         return "-", "-"
     if status["used"] is None:
@@ -128,7 +155,8 @@ def _usage(status: Json | None) -> tuple[str, str]:
 
 
 async def list_friends(context: Context, api: Api) -> None:
-    friends = await api.call_by_name("ListFriends", named=False)
+    friends = await api.call(ops.ListFriends(), named=False)
+    context.json.show(friends)
     if not friends:
         print("This box has no friends. See `garage-lite friend invite --help`.")
         return
@@ -147,8 +175,8 @@ async def remove(context: Context, api: Api) -> None:
         f"The friend loses access, and its backup here {fate}. Your backups to it stop."
         " Add --yes to confirm."
     )
-    request = {"name": values["name"], "deleteBackup": values["delete_backup"]}
-    removed = await api.call_by_name("RemoveFriend", request, named=False)
+    request: RemoveFriendRequest = {"name": values["name"], "deleteBackup": values["delete_backup"]}
+    removed = await api.call(ops.RemoveFriend(request), named=False)
     print(f"{removed['name']} is no longer a friend of this box.")
     if removed["keptBucket"] is not None:
         print(
@@ -157,22 +185,33 @@ async def remove(context: Context, api: Api) -> None:
         )
 
 
-async def _copy(context: Context, api: Api, kind: str) -> tuple[str, str]:
+async def _copy(context: Context, api: Api, kind: Literal["import", "export"]) -> tuple[str, str]:
     """Run an "import" or an "export" on the node. Return the friend's name and the size."""
-    request = {"name": context.values["name"], "folder": absolute_path(context.values["dir"])}
-    friend = await api.call_by_name(f"{kind.title()}FriendBackup", request, 600.0, named=False)
+    name, folder = context.values["name"], absolute_path(context.values["dir"])
+    operation = ops.ImportFriendBackup if kind == "import" else ops.ExportFriendBackup
+    friend = await api.call(operation({"name": name, "folder": folder}), 600.0, named=False)
 
-    async def refresh(_: Json) -> Json:
-        for each in await api.call_by_name("ListFriends", named=False):
-            if each["name"] == friend["name"] and each[kind] is not None:
-                return dict(each[kind])
+    def copy_among(friends: list[Friend]) -> FriendCopy:
+        for each in friends:
+            if each["name"] == friend["name"] and (copy := each[kind]) is not None:
+                return copy
         raise CommandFailed(f"The {kind} was interrupted. Run it again to continue.")
 
-    def text(now: Json) -> str:
+    async def refresh(_: FriendCopy) -> FriendCopy:
+        return copy_among(await api.call(ops.ListFriends(), named=False))
+
+    def text(now: FriendCopy) -> str:
         done, total = format_size(now["doneBytes"]), format_size(now["totalBytes"])
         return f"{kind.title()}ed {done} of {total}"
 
-    job = await follow(friend[kind], lambda now: now["isRunning"], refresh, text, logged=True)
+    job = await follow(
+        copy_among([friend]),
+        lambda now: now["isRunning"],
+        refresh,
+        text,
+        logged=True,
+        percent=lambda now: percent_of(now["doneBytes"], now["totalBytes"]),
+    )
     if job["error"] is not None:
         raise CommandFailed(job["error"])
     return friend["name"], format_size(job["totalBytes"])
@@ -189,10 +228,8 @@ async def export_backup(context: Context, api: Api) -> None:
 
 
 async def cancel(context: Context, api: Api) -> None:
-    friend = await api.call_by_name(
-        "CancelFriendCopy", {"name": context.values["name"]}, named=False
-    )
-    copies = [friend[kind] for kind in ("import", "export") if friend[kind]]
+    friend = await api.call(ops.CancelFriendCopy({"name": context.values["name"]}), named=False)
+    copies = [each for each in (friend["import"], friend.get("export")) if each]
     if any(each["isRunning"] for each in copies):
         print("The copy is waiting for a disk, and ends when that responds.")
     elif any(each["isCanceled"] for each in copies):
@@ -213,11 +250,16 @@ def history(context: Context) -> None:
             f"The friend's box has no state of the backup{' before that time' if text else ''}."
             f" It keeps each one for {VAULT_DAYS} days after it was replaced."
         )
-    rows: list[Row] = [("Received", "Change")]
-    for each in versions:
-        change = "deleted" if each.size is None else "written"
-        rows.append((format_time(format_date(each.time_us // 1000)), change))
-    print_table(rows)
+    states = [
+        {
+            "receivedAt": format_date(each.time_us // 1000),
+            "change": "deleted" if each.size is None else "written",
+        }
+        for each in versions
+    ]
+    context.json.show({"states": states, "recoveryCode": None if text is None else code.encode()})
+    rows = [(format_time(each["receivedAt"]), each["change"]) for each in states]
+    print_table([("Received", "Change"), *rows])
     if text is not None:
         print("\nThis code shows the backup as it was then. Use it in place of the recovery code:")
         print(f"\n    {code.encode()}")

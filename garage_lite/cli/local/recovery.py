@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import Final
 
 from garage_lite.appliance.restore import has_other_copies, restore_node
+from garage_lite.cli.local.stopped_node import while_stopped
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.config import Config
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.text.normalize import decode_or_guess, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN
+from garage_lite.web.admin.api import ops
 
 PHRASE_VARIABLE: Final = "GARAGE_LITE_RECOVERY_PHRASE"
 
@@ -28,10 +29,12 @@ PHRASE_VARIABLE: Final = "GARAGE_LITE_RECOVERY_PHRASE"
 async def create(context: Context, api: Api) -> None:
     """Write the kit to a file that only its owner can read, and print the phrase. It is shown only
     once."""
-    made = await api.call_by_name("CreateRecoveryKit")
+    made = await api.call(ops.CreateRecoveryKit())
     path = await asyncio.to_thread(
         _write, context.values["output"] or _unused_name(made["fileName"]), made["kit"]
     )
+    facts = {name: value for name, value in made.items() if name not in ("kit", "fileName")}
+    context.json.show({"file": str(path), **facts})
     print(f"The recovery kit is in {path}. These words open it:")
     print(f"\n    {made['phrase']}\n")
     print(
@@ -40,7 +43,7 @@ async def create(context: Context, api: Api) -> None:
     print(f"\n{made.get('scope', 'The kit is not a backup of your files.')}")
     if made.get("clusterKeyIds"):
         print("It also holds the cluster key, without which encrypted objects cannot be read.")
-        await api.call_by_name("MarkClusterKeysSaved", {"ids": made["clusterKeyIds"]})
+        await api.call(ops.MarkClusterKeysSaved({"ids": made["clusterKeyIds"]}))
 
 
 def _unused_name(name: str) -> str:
@@ -76,7 +79,7 @@ def restore(context: Context) -> None:
         raise CommandFailed(f"Can't read {path}: {error}") from error
     kit = unseal(text, read_phrase(context))
     config = context.config
-    with locked(config.metadata_dir):
+    with while_stopped(config.metadata_dir):
         restored = restore_node(config, kit, LocalFiles())
     print(f"This is node {restored.node[:16]} ({printable(kit.hostname)}) again.")
     if not has_other_copies(kit):

@@ -13,7 +13,7 @@ import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.appliance.disk_job import JOB_NAME, REQUEST_NAME, check_plan
 from garage_lite.cli.remote import disk_jobs
@@ -27,7 +27,11 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.host import Host, is_within
+from garage_lite.web.admin.api import ops
 from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import DiskJob as Report
 
 _PAUSE_SECONDS: Final = 0.25
 _ANSWER_POLLS: Final = 240
@@ -154,49 +158,60 @@ def go_back(context: Context, source: str | None, disk: str) -> None:
     _print_outcome(job)
 
 
-async def node_reports(context: Context) -> list[disk_jobs.DiskJob] | None:
+async def node_reports(context: Context) -> list[Report] | None:
     """Return the node's own jobs, or None while it does not run."""
 
-    async def ask(_: Context, api: Api) -> Any:
-        return (await api.untyped_on_node("GetDiskJobs"))["jobs"]
+    async def ask(_: Context, api: Api) -> list[Report]:
+        return (await api.on_node(ops.GetDiskJobs()))["jobs"]
 
     try:  # garage.toml may have changed since `context` has read it.
-        return list(await with_node(ask, Context(context.values, context.environ)))
+        return await with_node(ask, Context(context.values, context.environ))
     except (GarageLiteError, CommandFailed):
         return None
 
 
-async def _with_progress(context: Context, source: str) -> DiskJob:
+class _Seen(NamedTuple):
+    job: DiskJob
+    has_node_answered: bool = False
+
+
+async def _with_progress(context: Context, source: str) -> _Seen:
     """Return the job with the node's latest report, which the appliance saves only at the end."""
     if (job := _load(source)) is None:
         raise CommandFailed("The appliance no longer knows the job.")
     if job.is_running and job.step is DiskStep.EMPTY:
         reports = await node_reports(context)
         own = (each for each in reversed(reports or []) if each["path"] == job.plan.data)
-        job.report = None if reports is None else next(own, {})
-    return job
+        job.report = next(own, None)
+        return _Seen(job, reports is not None)
+    return _Seen(job)
 
 
 def follow_job(context: Context, source: str, job: DiskJob) -> int:
     followed = follow(
-        job,
-        lambda job: job.is_running,
+        _Seen(job),
+        lambda seen: seen.job.is_running,
         lambda _: _with_progress(context, source),
         _progress,
         pause=_PAUSE_SECONDS,
         logged=True,
+        phase=lambda seen: (
+            seen.job.step,
+            disk_jobs.phase(seen.job.report) if seen.job.report else None,
+        ),
+        percent=lambda seen: disk_jobs.percent(seen.job.report) if seen.job.report else None,
         interrupted="The job continues. `garage-lite disk cancel` stops it.",
     )
-    job = asyncio.run(followed)
+    job = asyncio.run(followed).job
     _print_outcome(job)
-    has_lost = job.lost or (job.report or {}).get("lostFileCount")
+    has_lost = job.lost or (job.report and job.report.get("lostFileCount"))
     return int(job.state is not JobState.FINISHED or bool(has_lost))
 
 
-def print_status(context: Context, source: str) -> bool:
-    """Return False if the appliance has no job to report."""
+def print_status(context: Context, source: str) -> dict[str, object]:
+    """Return the result for --json, which is empty if the appliance has no job to report."""
     if (job := _load(source)) is None or job.is_seen:
-        return False
+        return {}
     reports = asyncio.run(node_reports(context)) or []
     finished = [each for each in reports if each["state"] == "finished"]
     if not job.is_running and (
@@ -204,33 +219,63 @@ def print_status(context: Context, source: str) -> bool:
         or (job.state == "finished" and any(_is_used_again(job, each) for each in reports))
     ):
         _offer_going_back(context, job)
-        return False  # The outcome that the appliance has saved is out of date.
+        return {}  # The outcome that the appliance has saved is out of date.
     if job.is_running:
-        job = asyncio.run(_with_progress(context, source))
-        print(printable(f"{job.plan.verb} {job.plan.disk}: {_progress(job)}"))
+        seen = asyncio.run(_with_progress(context, source))
+        job = seen.job
+        print(printable(f"{job.plan.verb} {job.plan.disk}: {_progress(seen)}"))
     else:
         _print_outcome(job)
     _offer_going_back(context, job)
     for report in reports:
         if report["ended"] is None and not (job.is_running and report["path"] == job.plan.data):
-            disk_jobs.print_job(report)
-    return True
+            disk_jobs.print_job(disk_jobs.unamended(report))
+    jobs = [disk_jobs.unamended(each) for each in reports]
+    return disk_jobs.status_json(jobs) | {"applianceJob": _job_json(job)}
 
 
-def _is_used_again(job: DiskJob, report: disk_jobs.DiskJob) -> bool:
-    return bool(report["path"] == job.plan.data and report["state"] == "canceled")
+def _job_json(job: DiskJob) -> dict[str, object]:
+    plan, is_finished = job.plan, job.state is JobState.FINISHED
+    return {
+        "disk": plan.disk,
+        "data": plan.data or None,
+        "target": plan.target or None,
+        "newMetadata": plan.new_metadata or None,
+        "state": job.state.value,
+        "step": job.step.value,
+        "error": job.failure or None,
+        "gone": job.is_gone,
+        "report": job.report,
+        "unreadableMetadata": job.unreadable,
+        "lostMetadata": job.lost,
+        "unmarkedMetadata": list(job.unmarked),
+        "backups": job.backups,
+        "canUnplug": is_finished and not job.has_gone_back and _is_disk_free(job),
+        "isUnmounted": job.is_unmounted,
+        "canGoBack": job.can_go_back,
+        "hasGoneBack": job.has_gone_back,
+    }
 
 
-def _progress(job: DiskJob) -> str:
+def _is_disk_free(job: DiskJob) -> bool:
+    return job.plan.is_whole_disk and not (job.backups or job.is_gone or job.lost)
+
+
+def _is_used_again(job: DiskJob, report: Report) -> bool:
+    return report["path"] == job.plan.data and report["state"] == "canceled"
+
+
+def _progress(seen: _Seen) -> str:
+    job = seen.job
     if job.step is DiskStep.PREPARE:
         return "the node is stopped to " + (
             "copy its metadata" if job.plan.metadata else "add a disk"
         )
     if job.step is DiskStep.RELEASE:
         return "releasing the disk"
-    if job.report is None:
-        return "waiting for the node to start"
-    return disk_jobs.progress(job.report) if job.report else "waiting for the old disk"
+    if job.report is not None:
+        return disk_jobs.progress(job.report)
+    return "waiting for the old disk" if seen.has_node_answered else "waiting for the node to start"
 
 
 def _print_outcome(job: DiskJob) -> None:
@@ -253,9 +298,11 @@ def _print_outcome(job: DiskJob) -> None:
         if job.report is None:
             print(printable(f"The node no longer uses {plan.disk}."))
         else:
-            disk_jobs.print_job(job.report | {"stillUsed": [], "canUnplug": False})
+            disk_jobs.print_job(
+                {**disk_jobs.unamended(job.report), "stillUsed": [], "canUnplug": False}
+            )
         lines += [f"Do not unplug the disk yet: it holds the backup in {p}." for p in job.backups]
-        if plan.is_whole_disk and not (job.backups or job.is_gone or job.lost):
+        if _is_disk_free(job):
             first = "" if job.is_unmounted else f" once you have unmounted {plan.disk}"
             lines.append(f"The disk can be unplugged{first}. Its old data is still on it.")
     for line in lines:

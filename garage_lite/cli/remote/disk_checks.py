@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from garage_lite.appliance import backup_search, disk_plan
 from garage_lite.appliance.data_locations import DATA
-from garage_lite.cli.remote.disk_jobs import DiskJob, loss_lines
+from garage_lite.cli.remote.disk_jobs import loss_lines, unamended
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.web.console.state.disk_job import LOSS_NOTE_NAME, DiskPlan
+
+if TYPE_CHECKING:
+    from garage_lite.cli.remote.disk_jobs import Outcome
+    from garage_lite.web.admin.api.disks import DiskJob
 
 
 def check_target(host: Host, text: str, plan: DiskPlan) -> None:
@@ -72,16 +77,20 @@ class LocalFacts:
             note = json.loads(read_whole(host.files, self._path) or b"{}")
             self._data, self._lost = note["data"], note["lost"]
 
-    def amend(self, job: DiskJob) -> DiskJob:
+    def amend(self, report: DiskJob) -> Outcome:
+        job = unamended(report)
         if job["state"] != "finished":
             return job
         if job["path"] == self._data:
-            job, self._is_shown = job | {"lostMetadata": self._lost}, True
+            job["lostMetadata"], self._is_shown = self._lost, True
         with suppress(OSError):  # The old disk may be dead.
             if holds_config(self._host, self._source, job["path"]):
-                used = [*job["stillUsed"], {"role": "config", "path": self._source}]
-                job = job | {"stillUsed": used, "canUnplug": False}
+                job["stillUsed"] = [*job["stillUsed"], {"role": "config", "path": self._source}]
+                job["canUnplug"] = False
         return job
+
+    def loss_json(self) -> dict[str, object] | None:
+        return {"files": self._lost, "noteFile": self._path} if self._lost else None
 
     def print_rest(self) -> None:
         """Print the loss, unless a report has named it, and how to dismiss it."""

@@ -3,17 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.follow import follow
+from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import ops
 
-DiskJob = dict[str, Any]
-Amend = Callable[[DiskJob], DiskJob]
-"""Adds to a report what only the node's machine knows, such as `lostMetadata`."""
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import (
+        DiskJob,
+        LocalCancelDiskJobRequest,
+        LocalRemoveDiskRequest,
+    )
+
+    class Outcome(DiskJob):
+        """A node's report, with what only the node's machine knows."""
+
+        lostMetadata: list[str]
+
+    Amend = Callable[[DiskJob], Outcome]
 
 _REMEDIES: Final = {
     "metadata": "the metadata in {}. Run `garage-lite disk remove` for that on its machine",
@@ -32,6 +43,10 @@ _USE_AGAIN: Final = (
 )
 
 
+def unamended(job: DiskJob) -> Outcome:
+    return {**job, "lostMetadata": []}
+
+
 def require_confirmation(context: Context) -> None:
     if context.values["gone"] and not context.values["yes"]:
         raise CommandFailed(
@@ -44,22 +59,26 @@ async def remove(context: Context, api: Api) -> int:
     """The exit code is 1 if the job did not finish, or if files are lost."""
     values = context.values
     require_confirmation(context)
-    body = {"disk": values["disk"], "target": values["to"], "gone": values["gone"]}
-    job = await api.untyped_on_node("RemoveDisk", body, node=values["node"])
+    body: LocalRemoveDiskRequest = {
+        "disk": values["disk"],
+        "target": values["to"],
+        "gone": values["gone"],
+    }
+    job = await api.on_node(ops.RemoveDisk(body), node=values["node"])
     if values["no_wait"] and _is_running(job):
         print(f"Emptying {printable(job['path'])}. `garage-lite disk status` shows the progress.")
         return 0
     return await follow_job(api, job, values["node"])
 
 
-async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = dict) -> int:
+async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = unamended) -> int:
     """Wait for the end of a job, print its outcome and return the exit code."""
 
     async def refresh(last: DiskJob) -> DiskJob:
-        jobs = (await api.untyped_on_node("GetDiskJobs", node=node))["jobs"]
+        jobs = (await api.on_node(ops.GetDiskJobs(), node=node))["jobs"]
         if (found := next((each for each in jobs if each["disk"] == last["disk"]), None)) is None:
             raise CommandFailed("The node no longer knows the job")
-        return dict(found)
+        return found
 
     job = await follow(
         job,
@@ -67,43 +86,69 @@ async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = di
         refresh,
         progress,
         logged=True,
+        phase=phase,
+        percent=percent,
         interrupted="The job continues on the node. `garage-lite disk cancel` stops it.",
         unreachable="{}. The job continues when the node runs. See `garage-lite disk status`.",
     )
-    print_job(job := amend(job))
-    return exit_code(job)
+    print_job(outcome := amend(job))
+    return exit_code(outcome)
 
 
-def exit_code(job: DiskJob) -> int:
+def exit_code(job: Outcome) -> int:
     return int(job["state"] != "finished" or bool(job["lostFileCount"] or job.get("lostMetadata")))
 
 
 async def cancel(context: Context, api: Api) -> int:
-    body = {"disk": context.values["disk"]}
-    await api.untyped_on_node("CancelDiskJob", body, node=context.values["node"])
+    body: LocalCancelDiskJobRequest = {"disk": context.values["disk"]}
+    await api.on_node(ops.CancelDiskJob(body), node=context.values["node"])
     print("The disk is used again. What has been copied stays on the other disks.")
     return 0
 
 
-async def status(context: Context, api: Api, amend: Amend = dict) -> int:
-    jobs = (await api.untyped_on_node("GetDiskJobs", node=context.values["node"]))["jobs"]
+def status_json(jobs: list[Outcome], rebalance_failure: str | None = None) -> dict[str, object]:
+    """Return the result of `disk status --json`. On the node's machine, the command fills in the
+    other members."""
+    return {
+        "jobs": jobs,
+        "rebalanceFailure": rebalance_failure,
+        "applianceJob": None,
+        "metadataLoss": None,
+    }
+
+
+async def status(context: Context, api: Api, amend: Amend = unamended) -> dict[str, object]:
+    """Print the node's jobs, and return the result for --json."""
+    found = await api.on_node(ops.GetDiskJobs(), node=context.values["node"])
+    jobs = [amend(each) for each in found["jobs"]]
     for job in jobs:
-        print_job(amend(job))
+        print_job(job)
     if not jobs:
         print("No disk is being emptied.")
     if failure := await _rebalance_failure(api, context.values["node"]):
         print(printable(f"The last `repair rebalance` failed: {failure}"))
-    return 0
+    return status_json(jobs, failure)
 
 
 async def _rebalance_failure(api: Api, node: str | None) -> str | None:
-    workers = await api.untyped_on_node("ListWorkers", {}, node=node)
+    workers = await api.on_node(ops.ListWorkers({}), node=node)
     runs = [each for each in workers if each["name"] == "Block rebalance worker"]
     return max(runs, key=lambda each: each["id"]).get("undone") if runs else None
 
 
 def _is_running(job: DiskJob) -> bool:
     return job["state"] in ("running", "waiting")
+
+
+def phase(job: DiskJob) -> tuple[str | None, bool]:
+    """A job that waits is in a phase of its own, so that a log says why at once."""
+    return job["phase"], bool(job["error"])
+
+
+def percent(job: DiskJob) -> int | None:
+    if job["phase"] == "healing":
+        return percent_of(job["healedBlocks"], job["unreadableBlocks"])
+    return percent_of(job["bytesDone"], job["bytesTotal"])
 
 
 def progress(job: DiskJob) -> str:
@@ -115,7 +160,7 @@ def progress(job: DiskJob) -> str:
     return f"{text}. Waiting: {job['error']}" if job["error"] else text
 
 
-def print_job(job: DiskJob) -> None:
+def print_job(job: Outcome) -> None:
     for line in _outcome(job):
         print(printable(line))
 
@@ -128,7 +173,7 @@ def loss_lines(paths: list[str]) -> list[str]:
     ]
 
 
-def _outcome(job: DiskJob) -> list[str]:
+def _outcome(job: Outcome) -> list[str]:
     path = job["path"]
     if _is_running(job):
         return [f"Emptying {path}: {progress(job)}"]

@@ -12,6 +12,7 @@ import shlex
 import stat
 from contextlib import ExitStack, suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.config_edit import setting_line
@@ -29,7 +30,11 @@ from garage_lite.core.disk.fs.lock import is_locked
 from garage_lite.core.disk.moved_metadata import MOVED_NAME
 from garage_lite.core.errors import ConfigError, GarageLiteError
 from garage_lite.services.backup.host import Host, is_within
+from garage_lite.web.admin.api import ops
 from garage_lite.web.console.state.disk_job import DiskPlan
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import DiskJob, LocalRemoveDiskRequest
 
 
 def replace(context: Context) -> int:
@@ -51,7 +56,7 @@ def replace(context: Context) -> int:
 def remove(context: Context) -> int:
     source, values = _config_file(context), context.values
     if source is None:
-        return int(asyncio.run(with_node(disk_jobs.remove, context)))
+        return asyncio.run(with_node(disk_jobs.remove, context))
     target = values["to"] and _path_of(context, values["to"])
     listed = [each.path for each in disk_plan.directories(_read(source))[1]]
     if target and not any(f"{path}/".startswith(f"{target.rstrip('/')}/") for path in listed):
@@ -72,8 +77,8 @@ def cancel(context: Context) -> int:
     if source is not None and disk_appliance.cancel(context, source, context.values["disk"]):
         return 0
     if source is not None:
-        return int(asyncio.run(with_node(partial(_cancel, source), context)))
-    code = int(asyncio.run(with_node(disk_jobs.cancel, context)))
+        return asyncio.run(with_node(partial(_cancel, source), context))
+    code = asyncio.run(with_node(disk_jobs.cancel, context))
     print("Make sure that data_dir in the node's garage.toml still lists it.")
     return code
 
@@ -85,7 +90,7 @@ async def _cancel(source: str, context: Context, api: Api) -> int:
     listed = disk_plan.directories(text)[1]
     unlisted = [
         DataDirectory(each["path"])
-        for each in (await api.untyped_on_node("ListDisks"))["disks"]
+        for each in (await api.on_node(ops.ListDisks()))["disks"]
         if "data" in each["roles"]
         and is_within(each["path"], context.values["disk"])
         and each["path"] not in (one.path for one in listed)
@@ -95,16 +100,16 @@ async def _cancel(source: str, context: Context, api: Api) -> int:
     return 0
 
 
-def status(context: Context) -> int:
+def status(context: Context) -> None:
     source = _config_file(context)
     if source is None:
-        return int(asyncio.run(with_node(disk_jobs.status, context)))
-    if disk_appliance.print_status(context, source):
-        return 0
-    facts = _local_facts(source)
-    asyncio.run(with_node(partial(disk_jobs.status, amend=facts.amend), context))
-    facts.print_rest()
-    return 0
+        result = asyncio.run(with_node(disk_jobs.status, context))
+    elif not (result := disk_appliance.print_status(context, source)):
+        facts = _local_facts(source)
+        result = asyncio.run(with_node(partial(disk_jobs.status, amend=facts.amend), context))
+        result["metadataLoss"] = facts.loss_json()
+        facts.print_rest()
+    context.json.show(result)
 
 
 def _local_facts(source: str) -> disk_checks.LocalFacts:
@@ -135,8 +140,7 @@ def _path_of(context: Context, name: str) -> str:
 
         async def ask(_: Context, api: Api) -> dict[str, str]:
             return {
-                each["id"]: each["path"]
-                for each in (await api.untyped_on_node("ListDisks"))["disks"]
+                each["id"]: each["path"] for each in (await api.on_node(ops.ListDisks()))["disks"]
             }
 
         with suppress(GarageLiteError, CommandFailed):
@@ -170,7 +174,7 @@ def _run(context: Context, source: str, old: str, new: str) -> int:
             return disk_appliance.request(context, host, source, text, plan)
         if changes := disk_plan.changes_to_begin(host, text, plan):
             return _prepare(context, host, source, plan, changes)
-    return int(asyncio.run(with_node(partial(_empty, source, plan), context)))
+    return asyncio.run(with_node(partial(_empty, source, plan), context))
 
 
 def _repeat_outcome(context: Context, source: str, text: str, old: str) -> int | None:
@@ -295,13 +299,17 @@ def _write(path: str, text: str) -> None:
     files.sync_directory(os.path.dirname(path))
 
 
-async def _start(plan: DiskPlan, context: Context, api: Api) -> disk_jobs.DiskJob:
-    body = {"disk": plan.data, "target": plan.target or None, "gone": context.values["gone"]}
-    return dict(await api.untyped_on_node("RemoveDisk", body))
+async def _start(plan: DiskPlan, context: Context, api: Api) -> DiskJob:
+    body: LocalRemoveDiskRequest = {
+        "disk": plan.data,
+        "target": plan.target or None,
+        "gone": context.values["gone"],
+    }
+    return await api.on_node(ops.RemoveDisk(body))
 
 
 async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int:
-    known = [each["path"] for each in (await api.untyped_on_node("ListDisks"))["disks"]]
+    known = [each["path"] for each in (await api.on_node(ops.ListDisks()))["disks"]]
     if plan.target and plan.target not in known:
         raise CommandFailed(
             f"The node does not use {plan.target} yet. Restart it, and run this command again."
@@ -311,7 +319,7 @@ async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int
         print(f"Emptying {plan.data}. Run this command again to follow the job and to finish it.")
         return 0
     code = await disk_jobs.follow_job(api, job, None, _local_facts(source).amend)
-    jobs = (await api.untyped_on_node("GetDiskJobs"))["jobs"]
+    jobs = (await api.on_node(ops.GetDiskJobs()))["jobs"]
     if any(each["disk"] == job["disk"] and each["state"] == "finished" for each in jobs):
         _edit(source, disk_plan.changes_to_end(Host(), _read(source), plan))
     return code

@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
+from garage_lite.web.admin.api import Response, ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.common import MultiResponse
+    from garage_lite.web.admin.api.disks import (
+        LocalListDisksResponseDisksInner,
+        LocalListDisksResponseDisksInnerSmartInner,
+    )
 
 
 async def list_disks(context: Context, api: Api) -> int:
     """The exit code is 1 if a node did not answer."""
     values = context.values
-    responses = await api.untyped_on_nodes("ListDisks", values["all_nodes"], node=values["node"])
+    responses = await api.on_nodes(ops.ListDisks(), values["all_nodes"], node=values["node"])
     reports = _successes(responses)
+    is_one = not values["all_nodes"] and values["node"] != "*"
+    context.json.show(next(iter(reports.values())) if is_one else responses)
     rows = [
         _row(report["name"], disk)
         for _, report in sorted(reports.items())
@@ -28,22 +38,20 @@ async def list_disks(context: Context, api: Api) -> int:
 
 
 async def acknowledge(context: Context, api: Api) -> int:
-    body = {"disk": context.values["disk"]}
-    _successes(
-        await api.untyped_on_nodes("AcknowledgeDisk", False, body, node=context.values["node"])
-    )
+    call = ops.AcknowledgeDisk({"disk": context.values["disk"]})
+    _successes(await api.on_nodes(call, False, node=context.values["node"]))
     print("The warning returns if the disk has another error, or if SMART reports a worse state.")
     return 0
 
 
-def _successes(responses: dict[str, Any]) -> dict[str, Any]:
+def _successes(responses: MultiResponse[Response]) -> dict[str, Response]:
     if not responses["success"]:
         raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
-    return dict(responses["success"])
+    return responses["success"]
 
 
-def _row(node: str, disk: dict[str, Any]) -> tuple[str, ...]:
-    sizes = ("-" if disk[n] is None else format_size(disk[n]) for n in ("freeBytes", "totalBytes"))
+def _row(node: str, disk: LocalListDisksResponseDisksInner) -> tuple[str, ...]:
+    sizes = ("-" if n is None else format_size(n) for n in (disk["freeBytes"], disk["totalBytes"]))
     state = disk["state"].replace("_", " ").replace("read only", "read-only")
     if disk["state"] not in ("failing", "missing") and disk["reason"]:
         state += f" ({disk['reason']})"
@@ -53,7 +61,7 @@ def _row(node: str, disk: dict[str, Any]) -> tuple[str, ...]:
     return (node, disk["path"], ", ".join(disk["roles"]), *sizes, state, smart)
 
 
-def _smart(reading: dict[str, Any]) -> str:
+def _smart(reading: LocalListDisksResponseDisksInnerSmartInner) -> str:
     if reading["verdict"] == "asleep":
         return "not read until the disk is awake"
     if reading["verdict"] not in ("passed", "warning"):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
@@ -17,16 +17,27 @@ from garage_lite.services.backup.destinations import import_in_thread
 from garage_lite.services.backup.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.service import BackupService
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.bucket_restore import cancel_job, job_json, tally_json
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, parse_date_ms
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.browsing import Page
     from garage_lite.services.backup.file_job import NodeFileRestore
+    from garage_lite.web.admin.api.backup import (
+        BackupBucket,
+        BackupListing,
+        BackupObject,
+        BackupRestore,
+        BrowseBackupRequest,
+        ListBackupRestoresParameters,
+        RestoreFromBackupRequest,
+    )
+    from garage_lite.web.admin.api.objects import CancelBucketRestoreRequest
 
 log = logging.getLogger(__name__)
 
@@ -52,18 +63,19 @@ async def continue_restores(context: AdminContext) -> None:
             del report.request[POSITION]
 
 
-def _generation_fields(fields: AdminFields) -> tuple[str, int | None]:
-    to = fields.optional_text("to")
-    return fields.text("destination"), None if to is None else parse_date_ms(to)
+def _generation_fields(
+    request: BrowseBackupRequest | RestoreFromBackupRequest,
+) -> tuple[str, int | None]:
+    to = request.get("to")
+    return request["destination"], None if to is None else parse_date_ms(to)
 
 
-@untyped_reads("BrowseBackup", post=Body.WHOLE, refresh=False)
-async def browse(context: AdminContext, fields: AdminFields) -> Any:
-    destination, to_ms = _generation_fields(fields)
-    bucket, prefix = fields.optional_text("bucket"), fields.optional_text("prefix") or ""
-    token = fields.optional_text("continuationToken") or ""
-    poll = fields.flag("poll")
-    fields.end()
+@reads(ops.BrowseBackup, post=Body.WHOLE, refresh=False)
+async def browse(context: AdminContext, request: BrowseBackupRequest) -> BackupListing:
+    destination, to_ms = _generation_fields(request)
+    bucket, prefix = request.get("bucket"), request.get("prefix") or ""
+    token = request.get("continuationToken") or ""
+    poll = bool(request.get("poll"))
     if bucket == "" or (bucket is None and (prefix or token)):
         raise bad_request("Name a bucket.")
     try:
@@ -71,12 +83,10 @@ async def browse(context: AdminContext, fields: AdminFields) -> Any:
     except ValueError:
         raise bad_request("The continuation token is not valid.") from None
     await import_in_thread("browsing")
-    backups, request = (
-        context.services.require(BACKUPS),
-        (destination, to_ms, bucket, prefix, start),
-    )
-    work = partial(_listing, backups, *request)
-    found = await backups.listings.result(request, work, POLL_SECONDS if poll else None)
+    backups = context.services.require(BACKUPS)
+    wanted = destination, to_ms, bucket, prefix, start
+    work = partial(_listing, backups, *wanted)
+    found = await backups.listings.result(wanted, work, POLL_SECONDS if poll else None)
     return {"isPending": True} if found is None else found
 
 
@@ -87,27 +97,29 @@ async def _listing(
     bucket: str | None,
     prefix: str,
     start: bytes,
-) -> dict[str, Any]:
+) -> BackupListing:
     from garage_lite.services.backup.browsing import list_buckets, list_folder
     from garage_lite.services.backup.generations import choose
     from garage_lite.services.backup.left_out import left_out_of
     from garage_lite.services.backup.opening import open_repository
     from garage_lite.services.export.source import ExportFailed
 
-    async def read() -> dict[str, Any]:
+    async def read() -> BackupListing:
         async with (
             backups.browsing(destination) as location,
             open_repository(backups.host, location, trust_cache=True) as repository,
         ):
             generation = choose(repository.root, at_ms=to_ms, partial=True)
-            made = {"madeAt": format_date(generation.summary.made_ms)}
+            made_at = format_date(generation.summary.made_ms)
             if bucket is None:
                 found = (await list_buckets(repository, generation)).items()
                 out = left_out_of(generation)
-                buckets = [{"id": b.hex(), "names": n, "isLeftOut": b in out} for b, n in found]
-                return made | {"buckets": buckets}
+                buckets: list[BackupBucket] = [
+                    {"id": b.hex(), "names": n, "isLeftOut": b in out} for b, n in found
+                ]
+                return {"madeAt": made_at, "buckets": buckets}
             page = await list_folder(repository, generation, bucket, prefix.encode(), start)
-            return made | _page_json(page)
+            return {"madeAt": made_at, **_page_json(page)}
 
     try:
         return await with_sound_cache(read)
@@ -115,31 +127,33 @@ async def _listing(
         raise bad_request(str(error)) from error
 
 
-def _page_json(page: Page) -> dict[str, Any]:
-    return {
-        "bucketId": page.bucket.hex(),
-        "folders": [name.decode(errors="replace") for name in page.folders],
-        "objects": [
+def _page_json(page: Page) -> BackupListing:
+    objects: list[BackupObject] = []
+    for key, version in page.objects:
+        objects.append(
             {
                 "key": key.decode(errors="replace"),
                 "size": version.size,
                 "lastModified": format_date(version.mtime_ms),
-                **({"isSent": False} if key in page.not_sent else {}),
             }
-            for key, version in page.objects
-        ],
+        )
+        if key in page.not_sent:
+            objects[-1]["isSent"] = False
+    return {
+        "bucketId": page.bucket.hex(),
+        "folders": [name.decode(errors="replace") for name in page.folders],
+        "objects": objects,
         "damage": page.damage,
         "continuationToken": None if page.next is None else page.next.hex(),
     }
 
 
-@untyped_changes("RestoreFromBackup", password=True)
-async def restore_files(context: AdminContext, fields: AdminFields) -> Any:
-    destination, to_ms = _generation_fields(fields)
-    source, target = fields.text("bucket"), fields.text("bucketId")
-    key, prefix = fields.optional_text("key"), fields.optional_text("prefix")
-    overwrite = fields.flag("overwrite")
-    fields.end()
+@changes(ops.RestoreFromBackup, password=True)
+async def restore_files(context: AdminContext, request: RestoreFromBackupRequest) -> BackupRestore:
+    destination, to_ms = _generation_fields(request)
+    source, target = request["bucket"], request["bucketId"]
+    key, prefix = request.get("key"), request.get("prefix")
+    overwrite = bool(request.get("overwrite"))
     if not source:
         raise bad_request("Name a bucket.")
     if key == "" or (key and prefix):
@@ -152,43 +166,51 @@ async def restore_files(context: AdminContext, fields: AdminFields) -> Any:
     from garage_lite.services.backup.file_job import NodeFileRestore
     from garage_lite.services.backup.file_restore import FileRequest
 
-    request = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite)
+    files = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite)
     jobs = await context.bucket_jobs.get()
-    job = NodeFileRestore(backups, jobs.services, bucket.id, request)
+    job = NodeFileRestore(backups, jobs.services, bucket.id, files)
     return await _restore_json(context, jobs.start(job))
 
 
-@untyped_reads("ListBackupRestores", "bucketId")
-async def list_restores(context: AdminContext, fields: AdminFields) -> Any:
-    bucket = fields.optional_text("bucketId")
-    fields.end()
+@reads(ops.ListBackupRestores)
+async def list_restores(
+    context: AdminContext, request: ListBackupRestoresParameters
+) -> list[BackupRestore]:
+    bucket = request.get("bucketId")
     wanted = None if bucket is None else existing_bucket(context, bucket).id
     reports = (await context.bucket_jobs.get()).of(wanted, RESTORE_KIND)
     return [await _restore_json(context, each) for each in reports]
 
 
-@untyped_changes("CancelBackupRestore", password=False)
-async def cancel_restore(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.CancelBackupRestore, password=False)
+async def cancel_restore(
+    context: AdminContext, request: CancelBucketRestoreRequest
+) -> BackupRestore:
     missing = "This node has no restore of this bucket with that id."
-    request: Any = {"id": fields.text("id"), "bucketId": fields.text("bucketId")}
-    fields.end()
     return await _restore_json(context, await cancel_job(context, request, RESTORE_KIND, missing))
 
 
-async def _restore_json(context: AdminContext, report: BucketReport) -> dict[str, Any]:
-    shown = {**job_json(report), **{each: tally_json(report, each) for each in report.tallies}}
+async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRestore:
+    status = job_json(report)
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
     position = job.saved_position() if job else report.request.get(POSITION, {})
     address = report.request["destination"]
     if report.can_continue and context.services.require(BACKUPS).record.find(address):
-        shown |= {"state": "running", "error": None}  # The node is starting.
-    return shown | {
+        status["state"], status["error"] = "running", None  # The node is starting.
+    shown: BackupRestore = {
+        **status,
+        "restored": tally_json(report, "restored"),
+        "kept": tally_json(report, "kept"),
+        "notSent": tally_json(report, "notSent"),
         "destination": address,
         "unchanged": report.unchanged,
         "bytes": job.shown_bytes if job else position.get("done_bytes", 0),
         "totalBytes": position.get("total_bytes", 0),
-        "secondsLeft": job and job.seconds_left,
+        "secondsLeft": job.seconds_left if job else None,
         "isPaused": job is not None and job.is_paused,
-        "waitingFor": (job and job.waiting_for) or None,
+        "waitingFor": (job.waiting_for or None) if job else None,
         "namesFile": position.get("names_file"),
     }
+    if "notSent" not in report.tallies:
+        del shown["notSent"]
+    return shown

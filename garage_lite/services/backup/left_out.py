@@ -21,6 +21,7 @@ from garage_lite.services.backup.errors import BackupFailed
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.repository.root import Generation, Root
+    from garage_lite.web.admin.api.backup import BackupNamedBucket
 
 _ID: Final = re.compile("[0-9a-f]{16,64}")
 
@@ -116,7 +117,7 @@ def listed(left_out: Mapping[bytes, str]) -> str:
     return printable(", ".join(sorted(left_out.values())))
 
 
-def buckets_json(left_out: Mapping[bytes, str]) -> list[dict[str, str]]:
+def buckets_json(left_out: Mapping[bytes, str]) -> list[BackupNamedBucket]:
     pairs = sorted(left_out.items(), key=lambda pair: pair[1])
     return [{"id": bucket.hex(), "name": name} for bucket, name in pairs]
 

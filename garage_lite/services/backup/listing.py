@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.health.backups import DamagedGeneration
 from garage_lite.services.backup.left_out import buckets_json, left_out_of
 from garage_lite.services.backup.opening import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
+from garage_lite.services.backup.space_operations import retention_json
 from garage_lite.web.admin.protocol.fields import format_date
+
+if TYPE_CHECKING:
+    from garage_lite.services.backup.repository.root import Generation
+    from garage_lite.web.admin.api.backup import (
+        BackupGeneration,
+        BackupGenerations,
+    )
 
 
 def generations_json(
     found: Description, damaged: Sequence[DamagedGeneration] = ()
-) -> dict[str, Any]:
+) -> BackupGenerations:
     """Return the result of ListBackupGenerations. Raises WrongPassphrase."""
     if found.root is None:
         raise WrongPassphrase(
@@ -24,21 +32,26 @@ def generations_json(
     return {
         "destination": found.address,
         "isEncrypted": found.is_encrypted,
-        "retention": found.root.retention._asdict(),
+        "retention": retention_json(found.root.retention),
         "generations": [
-            {
-                "madeAt": format_date(each.summary.made_ms),
-                "hostname": each.summary.hostname,
-                "nodes": max(1, len(each.members)),
-                "buckets": each.summary.buckets,
-                "objects": each.summary.objects,
-                "objectBytes": each.summary.object_bytes,
-                "bytes": each.size,
-                "isComplete": each.is_complete,
-                "isDamaged": each.summary.made_ms in lacking,
-                "problems": each.problems,
-                "leftOut": buckets_json(left_out_of(each)),
-            }
+            generation_json(each, is_damaged=each.summary.made_ms in lacking)
             for each in found.root.generations
         ],
+    }
+
+
+def generation_json(generation: Generation, *, is_damaged: bool = False) -> BackupGeneration:
+    summary = generation.summary
+    return {
+        "madeAt": format_date(summary.made_ms),
+        "hostname": summary.hostname,
+        "nodes": max(1, len(generation.members)),
+        "buckets": summary.buckets,
+        "objects": summary.objects,
+        "objectBytes": summary.object_bytes,
+        "bytes": generation.size,
+        "isComplete": generation.is_complete,
+        "isDamaged": is_damaged,
+        "problems": [*generation.problems],
+        "leftOut": buckets_json(left_out_of(generation)),
     }

@@ -3,11 +3,10 @@ passphrase or a secret key."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
-    RETENTION_FIELDS,
     BackupSchedule,
     FailedRun,
     Progress,
@@ -18,33 +17,54 @@ from garage_lite.core.health.backups import (
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.priorities import Kind
 from garage_lite.services.backup.service import BackupService
-from garage_lite.services.backup.space_operations import named_buckets, space_json
+from garage_lite.services.backup.space_operations import named_buckets, retention_json, space_json
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.file_job import NodeFileRestore
+    from garage_lite.web.admin.api.backup import (
+        BackupDestination,
+        BackupDestinationCheck,
+        BackupDestinationLastGood,
+        BackupDestinationRestore,
+        BackupError,
+        BackupGenerations,
+        BackupProgress,
+        BackupSelection,
+        BackupStatus,
+        BackupVerification,
+        ChangeBackupPassphraseRequest,
+        ConfirmBackupPassphraseRequest,
+        ListBackupGenerationsParameters,
+        SetBackupScheduleRequest,
+    )
 
 BACKUPS: Final[ServiceKey[BackupService]] = ServiceKey()
 RESTORE_KIND: Final = "backup restore"
 """That of `FileRestoreJob`."""
+_JOBS: Final[dict[Kind, Literal["run", "verification", "check"]]] = {
+    Kind.RUN: "run",
+    Kind.VERIFICATION: "verification",
+    Kind.CHECK: "check",
+}
 
 
-@untyped_reads("GetBackupStatus", refresh=False)
-async def get_status(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetBackupStatus, refresh=False)
+async def get_status(context: AdminContext, request: None) -> BackupStatus:
     return _status(context)
 
 
-@untyped_changes("SetBackupSchedule", password=True, refresh=False)
-async def set_schedule(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.SetBackupSchedule, password=True, refresh=False)
+async def set_schedule(context: AdminContext, request: SetBackupScheduleRequest) -> BackupStatus:
     """Add, change or replace a destination, or remove one or all."""
     backups = context.services.require(BACKUPS)
-    folder, destination = fields.optional_text("folder"), fields.optional_text("destination")
-    interval_s, options = fields.optional_number("intervalSeconds"), _options(fields)
-    force, remove = fields.flag("force"), fields.flag("remove")
-    fields.end()
+    folder, destination = request.get("folder"), request.get("destination")
+    interval_s, options = request.get("intervalSeconds"), _options(request)
+    force, remove = bool(request.get("force")), bool(request.get("remove"))
     is_generated = False
     if remove and folder is None and interval_s is None and options == ScheduleOptions():
         await backups.clear_schedule(destination)
@@ -59,80 +79,72 @@ async def set_schedule(context: AdminContext, fields: AdminFields) -> Any:
     return {**_status(context), "usedGeneratedPassphrase": is_generated}
 
 
-def _options(fields: AdminFields) -> ScheduleOptions:
-    key, secret = fields.optional_text("accessKeyId"), fields.optional_text("secretAccessKey")
-    token = trim(fields.optional_text("sessionToken") or "")
+def _options(request: SetBackupScheduleRequest) -> ScheduleOptions:
+    key, secret = request.get("accessKeyId"), request.get("secretAccessKey")
+    token = trim(request.get("sessionToken") or "")
     if (key is None) != (secret is None) or (token and key is None):
         raise bad_request("Give both accessKeyId and secretAccessKey.")
+    counts = (request.get("retention") or {}).items()
     return ScheduleOptions(
-        add=fields.flag("add"),
-        encrypt=fields.flag("encrypt"),
-        passphrase=fields.optional_text("passphrase"),
-        generated_passphrase=fields.optional_text("generatedPassphrase"),
+        add=bool(request.get("add")),
+        encrypt=bool(request.get("encrypt")),
+        passphrase=request.get("passphrase"),
+        generated_passphrase=request.get("generatedPassphrase"),
         credentials=None if key is None or secret is None else (trim(key), trim(secret), token),
-        region=fields.optional_text("region"),
-        bandwidth=fields.optional_text("bandwidth"),
-        refuse_weak=fields.flag("refuseWeakPassphrase"),
-        retention=fields.inner("retention", _retention) or {},
-        leave_out=tuple(fields.texts("leaveOut")),
-        include=tuple(fields.texts("include")),
-        is_rotated=fields.flag("rotate") if fields.has("rotate") else None,
-        rotated_with=fields.optional_text("rotateWith"),
+        region=request.get("region"),
+        bandwidth=request.get("bandwidth"),
+        refuse_weak=bool(request.get("refuseWeakPassphrase")),
+        retention={name: count for name, count in counts if isinstance(count, int)},
+        leave_out=tuple(request.get("leaveOut", ())),
+        include=tuple(request.get("include", ())),
+        is_rotated=request.get("rotate"),
+        rotated_with=request.get("rotateWith"),
     )
 
 
-def _retention(fields: AdminFields) -> dict[str, int]:
-    return {name: fields.number(name) for name in RETENTION_FIELDS if fields.has(name)}
-
-
-@untyped_changes("StartBackup", "destination", body=Body.NONE, password=False, refresh=False)
-async def start(context: AdminContext, fields: AdminFields) -> Any:
-    backups, destination = context.services.require(BACKUPS), fields.optional_text("destination")
-    fields.end()
+@changes(ops.StartBackup, body=Body.NONE, password=False, refresh=False)
+async def start(context: AdminContext, request: BackupSelection) -> BackupStatus:
+    backups, destination = context.services.require(BACKUPS), request.get("destination")
     backups.run_now(destination)
     await backups.save_requests()
     return _status(context)
 
 
-@untyped_changes("VerifyBackup", "destination", body=Body.NONE, password=False, refresh=False)
-async def verify(context: AdminContext, fields: AdminFields) -> Any:
-    destination = fields.optional_text("destination")
-    fields.end()
+@changes(ops.VerifyBackup, body=Body.NONE, password=False, refresh=False)
+async def verify(context: AdminContext, request: BackupSelection) -> BackupStatus:
+    destination = request.get("destination")
     context.services.require(BACKUPS).verify_now(destination)
     await context.services.require(BACKUPS).save_requests()
     return _status(context)
 
 
-@untyped_changes("PauseBackup", "destination", body=Body.NONE, password=False, refresh=False)
-async def pause(context: AdminContext, fields: AdminFields) -> Any:
-    return await _set_paused(context, fields, True)
-
-
-@untyped_changes("ResumeBackup", "destination", body=Body.NONE, password=False, refresh=False)
-async def resume(context: AdminContext, fields: AdminFields) -> Any:
-    return await _set_paused(context, fields, False)
-
-
-async def _set_paused(context: AdminContext, fields: AdminFields, is_paused: bool) -> Any:
-    destination = fields.optional_text("destination")
-    fields.end()
-    await context.services.require(BACKUPS).set_paused(destination, is_paused)
+@changes(ops.PauseBackup, body=Body.NONE, password=False, refresh=False)
+async def pause(context: AdminContext, request: BackupSelection) -> BackupStatus:
+    await context.services.require(BACKUPS).set_paused(request.get("destination"), True)
     return _status(context)
 
 
-@untyped_changes("ConfirmBackupPassphrase", password=False, refresh=False)
-async def confirm_passphrase(context: AdminContext, fields: AdminFields) -> Any:
-    destination, typed = fields.text("destination"), fields.text("passphrase")
-    fields.end()
+@changes(ops.ResumeBackup, body=Body.NONE, password=False, refresh=False)
+async def resume(context: AdminContext, request: BackupSelection) -> BackupStatus:
+    await context.services.require(BACKUPS).set_paused(request.get("destination"), False)
+    return _status(context)
+
+
+@changes(ops.ConfirmBackupPassphrase, password=False, refresh=False)
+async def confirm_passphrase(
+    context: AdminContext, request: ConfirmBackupPassphraseRequest
+) -> BackupStatus:
+    destination, typed = request["destination"], request["passphrase"]
     await context.services.require(BACKUPS).confirm_passphrase(destination, typed)
     return _status(context)
 
 
-@untyped_changes("ChangeBackupPassphrase", password=True, refresh=False)
-async def change_passphrase(context: AdminContext, fields: AdminFields) -> Any:
-    destination, chosen = fields.text("destination"), fields.optional_text("passphrase")
-    generated = fields.optional_text("generatedPassphrase")
-    fields.end()
+@changes(ops.ChangeBackupPassphrase, password=True, refresh=False)
+async def change_passphrase(
+    context: AdminContext, request: ChangeBackupPassphraseRequest
+) -> BackupStatus:
+    destination, chosen = request["destination"], request.get("passphrase")
+    generated = request.get("generatedPassphrase")
     if (chosen is None) == (generated is None):
         raise bad_request("Give either passphrase or generatedPassphrase.")
     backups = context.services.require(BACKUPS)
@@ -140,35 +152,37 @@ async def change_passphrase(context: AdminContext, fields: AdminFields) -> Any:
     return _status(context)
 
 
-@untyped_changes("EndTrialRestore", body=Body.NONE, password=True, refresh=False)
-async def end_trial(context: AdminContext, fields: AdminFields) -> Any:
-    fields.end()
+@changes(ops.EndTrialRestore, body=Body.NONE, password=True, refresh=False)
+async def end_trial(context: AdminContext, request: None) -> BackupStatus:
     await context.services.require(BACKUPS).end_trial()
     return _status(context)
 
 
-@untyped_reads("ListBackupGenerations", "destination", refresh=False)
-async def list_generations(context: AdminContext, fields: AdminFields) -> Any:
-    destination = fields.text("destination")
-    fields.end()
+@reads(ops.ListBackupGenerations, refresh=False)
+async def list_generations(
+    context: AdminContext, request: ListBackupGenerationsParameters
+) -> BackupGenerations:
+    destination = request["destination"]
     return await context.services.require(BACKUPS).generations(destination)
 
 
-def _status(context: AdminContext) -> dict[str, Any]:
+def _status(context: AdminContext) -> BackupStatus:
     backups, now_ms = context.services.require(BACKUPS), context.clock.now_ms()
     destinations, good = backups.record.destinations, backups.record.last_good
     first = backups.record.schedule or next(iter(destinations), None)
     failures = [each.failure for each in destinations if each.failure]
     verifications = [each.verification for each in destinations if each.verification]
     return {
-        "schedule": first
-        and {
+        "schedule": None
+        if first is None
+        else {
             "folder": first.address,
             "intervalSeconds": first.interval_s,
             "lastGoodAt": format_optional_date(first.good_ms),
         },
-        "lastGood": good
-        and {**_good(good.made_ms, good.objects, good.size, now_ms), "folder": good.folder},
+        "lastGood": None
+        if good is None
+        else {**_good(good.made_ms, good.objects, good.size, now_ms), "folder": good.folder},
         "lastError": _failure(max(failures, default=None)),
         "lastVerification": _verification(
             max(verifications, key=lambda each: (each.error is not None, each.at_ms), default=None)
@@ -178,27 +192,26 @@ def _status(context: AdminContext) -> dict[str, Any]:
         "progress": _progress(backups.progress),
         "isTrialRestore": context.facts.is_trial_restore,
         "unavailableReason": backups.refusal,
-        "destinations": [
-            _destination(backups, each, now_ms)
-            | space_json(context, each, now_ms)
-            | _restore(context, each.address)
-            for each in destinations
-        ],
+        "destinations": [_destination(context, each, now_ms) for each in destinations],
         "inNoBackup": named_buckets(context, backups.record.in_no_backup()),
     }
 
 
-def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) -> dict[str, Any]:
+def _destination(context: AdminContext, schedule: BackupSchedule, now_ms: int) -> BackupDestination:
+    backups = context.services.require(BACKUPS)
     address, good_ms = schedule.address, schedule.good_ms
     secrets, runner = backups.secrets.of(address), backups.dispatcher.runner(address)
     waiting = backups.dispatcher.obstacle(address)
-    offsite_kind = "friend" if address.startswith(FRIEND_PREFIX) else "s3"
     return {
         "destination": address,
-        "kind": "folder" if schedule.is_folder else offsite_kind,
+        "kind": "folder"
+        if schedule.is_folder
+        else "friend"
+        if address.startswith(FRIEND_PREFIX)
+        else "s3",
         "intervalSeconds": schedule.interval_s,
         "bandwidth": schedule.bandwidth,
-        "retention": dict(zip(RETENTION_FIELDS, schedule.retention, strict=True)),
+        "retention": retention_json(schedule.retention),
         "suggestsHistory": schedule.suggests_history,
         "generations": schedule.generations,
         "isEncrypted": schedule.is_encrypted,
@@ -214,14 +227,16 @@ def _destination(backups: BackupService, schedule: BackupSchedule, now_ms: int) 
         "isOverdue": backups.record.is_overdue(schedule, now_ms),
         "state": runner.state,
         "progress": _progress(runner.progress),
-        "waiting": waiting and {"job": waiting[0].name.lower(), "reason": waiting[1].value},
+        "waiting": {"job": _JOBS[waiting[0]], "reason": waiting[1].value} if waiting else None,
         "pausedAt": format_optional_date(schedule.paused_ms),
         "isRunRequested": runner.is_requested(Kind.RUN),
         "isVerificationRequested": runner.is_requested(Kind.VERIFICATION),
+        **space_json(context, schedule, now_ms),
+        **_restore(context, address),
     }
 
 
-def _restore(context: AdminContext, address: str) -> dict[str, Any]:
+def _restore(context: AdminContext, address: str) -> BackupDestinationRestore:
     """Describe the active file restore, or else the oldest one that is paused or waits."""
     progress = context.services.require(BACKUPS).dispatcher.restore_progress(address)
     is_paused = False
@@ -235,7 +250,7 @@ def _restore(context: AdminContext, address: str) -> dict[str, Any]:
     return {"restoreProgress": _progress(progress), "isRestorePaused": is_paused}
 
 
-def _good(made_ms: int, objects: int, size: int, now_ms: int) -> dict[str, Any]:
+def _good(made_ms: int, objects: int, size: int, now_ms: int) -> BackupDestinationLastGood:
     return {
         "madeAt": format_date(made_ms),
         "ageSeconds": max(0, now_ms - made_ms) // 1000,
@@ -244,13 +259,13 @@ def _good(made_ms: int, objects: int, size: int, now_ms: int) -> dict[str, Any]:
     }
 
 
-def _failure(failure: FailedRun | None) -> dict[str, Any] | None:
+def _failure(failure: FailedRun | None) -> BackupError | None:
     if failure is None:
         return None
     return {"at": format_date(failure.at_ms), "message": failure.message}
 
 
-def _check(schedule: BackupSchedule) -> dict[str, Any] | None:
+def _check(schedule: BackupSchedule) -> BackupDestinationCheck | None:
     if (found := schedule.check) is None:
         return None
     return {
@@ -262,13 +277,13 @@ def _check(schedule: BackupSchedule) -> dict[str, Any] | None:
     }
 
 
-def _verification(found: Verification | None) -> dict[str, Any] | None:
+def _verification(found: Verification | None) -> BackupVerification | None:
     if found is None:
         return None
     return {"at": format_date(found.at_ms), "error": found.error, "isSample": found.is_sample}
 
 
-def _progress(found: Progress | None) -> dict[str, Any] | None:
+def _progress(found: Progress | None) -> BackupProgress | None:
     if found is None:
         return None
     return {

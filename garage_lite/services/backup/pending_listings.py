@@ -7,28 +7,29 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import TooBusy
 from garage_lite.core.tasks import cancel_and_wait
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import BackupListing
 
 PENDING_MAX: Final = 32
 KEPT_SECONDS: Final = 10.0
 """How long a result waits for the next request of a client that polls."""
 
-Listing = dict[str, Any]
-
 
 class PendingListings:
     def __init__(self) -> None:
-        self._tasks: dict[Hashable, asyncio.Task[Listing]] = {}
+        self._tasks: dict[Hashable, asyncio.Task[BackupListing]] = {}
 
     async def result(
         self,
         request: Hashable,
-        work: Callable[[], Coroutine[Any, Any, Listing]],
+        work: Callable[[], Coroutine[Any, Any, BackupListing]],
         seconds: float | None,
-    ) -> Listing | None:
+    ) -> BackupListing | None:
         """Start the work unless the same request has, and return None if it takes longer.
 
         Raises TooBusy, or the work's error.
@@ -44,7 +45,7 @@ class PendingListings:
         self._forget(request, task)
         return task.result()
 
-    def _keep(self, request: Hashable, task: asyncio.Task[Listing]) -> None:
+    def _keep(self, request: Hashable, task: asyncio.Task[BackupListing]) -> None:
         if not task.cancelled():
             task.exception()  # Only a client that still asks is told about it.
             asyncio.get_running_loop().call_later(KEPT_SECONDS, self._expire, request, id(task))
@@ -55,7 +56,7 @@ class PendingListings:
         if task is not None and id(task) == identity and task.done():
             del self._tasks[request]
 
-    def _forget(self, request: Hashable, task: asyncio.Task[Listing]) -> None:
+    def _forget(self, request: Hashable, task: asyncio.Task[BackupListing]) -> None:
         if self._tasks.get(request) is task:
             del self._tasks[request]
 

@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import GarageLiteError
@@ -103,7 +103,7 @@ class Runner:
         return is_trial or (schedule is not None and schedule.paused_ms is not None)
 
     @property
-    def state(self) -> str:
+    def state(self) -> Literal["idle", "waiting", "running", "verifying", "paused"]:
         if self.active is not None and not (self.is_paused and self.active.is_stopping):
             return "running" if self.active.kind is Kind.RUN else "verifying"
         if self.is_paused:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeVar
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding, InvalidArgument
@@ -53,6 +53,9 @@ from garage_lite.services.backup.source import BackupSource
 from garage_lite.services.backup.verify import verify
 from garage_lite.services.backup.walk import Resumable
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import BackupGenerations
 
 log = logging.getLogger(__name__)
 
@@ -302,5 +305,5 @@ class Destination:
         if cause:
             log.warning("The verification of %s waits: %s", self._location.address, cause)
 
-    async def generations(self, damaged: Sequence[DamagedGeneration]) -> dict[str, Any]:
+    async def generations(self, damaged: Sequence[DamagedGeneration]) -> BackupGenerations:
         return generations_json(await describe(self._host, self._location), damaged)

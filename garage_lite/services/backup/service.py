@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from garage_lite.services.backup.runner import Runner
     from garage_lite.services.backup.scheduled import Destination
     from garage_lite.services.backup.source import BackupSource
+    from garage_lite.web.admin.api.backup import BackupGenerations
 
 log = logging.getLogger(__name__)
 
@@ -165,7 +166,7 @@ class BackupService(Destinations):
         async with self.dispatcher.restoring(location.address) as report:
             yield location, report
 
-    async def generations(self, address: str) -> dict[str, Any]:
+    async def generations(self, address: str) -> BackupGenerations:
         """Return the result of ListBackupGenerations. Raises InvalidArgument."""
         location = await self.location(address)
         async with _checking(location.address):

@@ -2,33 +2,44 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from garage_lite.core.health.backups import (
     AWAY_SECONDS_MAX,
     INTERVAL_SECONDS_DEFAULT,
     BackupSchedule,
+    OldVersions,
 )
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Body, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import (
+        BackupBucketSize,
+        BackupDestinationSpace,
+        BackupEstimate,
+        BackupNamedBucket,
+        BackupOldVersions,
+        BackupRetention,
+        GetBackupEstimateRequest,
+    )
 
 
-@untyped_reads("GetBackupEstimate", post=Body.WHOLE)
-async def estimate(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetBackupEstimate, post=Body.WHOLE)
+async def estimate(context: AdminContext, request: GetBackupEstimateRequest) -> BackupEstimate:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     from garage_lite.services.backup.left_out import BucketChanges, choose, own_buckets
     from garage_lite.services.backup.repository.retention import Retention
     from garage_lite.services.backup.sizes import bucket_sizes, space_factor
 
-    address, changes = (
-        fields.optional_text("destination") or "",
-        BucketChanges(fields.texts("leaveOut")),
-    )
-    fields.end()
+    address, changes = request.get("destination") or "", BucketChanges(request.get("leaveOut", ()))
     schedule = context.backups and context.backups.record.find(address)
     schedule = schedule or BackupSchedule("", INTERVAL_SECONDS_DEFAULT, 0, retention=Retention())
-    own, buckets, total = own_buckets(context.catalog.buckets()), [], 0
+    own, total = own_buckets(context.catalog.buckets()), 0
+    buckets: list[BackupBucketSize] = []
     left_out = choose(own, schedule.left_out, changes)
     sizes = await bucket_sizes(context.buckets, (each.id for each in own))
     for each in sorted(own, key=lambda each: each.label):
@@ -46,7 +57,7 @@ async def estimate(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-def named_buckets(context: AdminContext, ids: set[bytes]) -> list[dict[str, str]]:
+def named_buckets(context: AdminContext, ids: set[bytes]) -> list[BackupNamedBucket]:
     """Return the ids and present names of those of the buckets that still exist."""
     if not ids:
         return []
@@ -56,14 +67,16 @@ def named_buckets(context: AdminContext, ids: set[bytes]) -> list[dict[str, str]
     return buckets_json({each.id: each.label for each in found})
 
 
-def space_json(context: AdminContext, schedule: BackupSchedule, now_ms: int) -> dict[str, Any]:
+def space_json(
+    context: AdminContext, schedule: BackupSchedule, now_ms: int
+) -> BackupDestinationSpace:
     """Return these fields of a destination in GetBackupStatus."""
     versions, shortage = schedule.old_versions, schedule.shortage
     oldest_ms = schedule.oldest_disk_ms
     return {
         "leftOut": named_buckets(context, {*schedule.left_out}),
         "shortage": {"neededBytes": shortage[0], "freeBytes": shortage[1]} if shortage else None,
-        "oldVersions": versions and versions._asdict(),
+        "oldVersions": old_versions_json(versions),
         "rotation": {
             "isAway": schedule.is_away,
             "oldestBackupAt": format_date(oldest_ms),
@@ -73,3 +86,14 @@ def space_json(context: AdminContext, schedule: BackupSchedule, now_ms: int) -> 
         if schedule.is_rotated
         else None,
     }
+
+
+def old_versions_json(found: OldVersions | None) -> BackupOldVersions | None:
+    if found is None:
+        return None
+    return {"days": found.days, "problem": found.problem, "rule": found.rule}
+
+
+def retention_json(counts: Sequence[int]) -> BackupRetention:
+    last, daily, weekly, monthly = counts
+    return {"last": last, "daily": daily, "weekly": weekly, "monthly": monthly}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
@@ -15,6 +15,10 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 CALL_SECONDS: Final = 60.0
 STALL_SECONDS: Final = 300.0
@@ -35,7 +39,8 @@ class OnlineSource:
     async def open(cls, client: RpcClient, name: str) -> OnlineSource:
         """Find a bucket by global alias or id prefix. Raises ExportFailed."""
         try:
-            info = (await _call(client, "GetBucketInfo", {"search": name})).payload
+            find = ops.GetBucketInfo({"search": name})
+            info: GetBucketInfoResponse = (await _call(client, find.name, find.request)).payload
             bucket_id = BucketId(bytes.fromhex(info["id"]))
             row = (await _call(client, "export/bucket", [bucket_id])).payload
         except PeerFailed as error:

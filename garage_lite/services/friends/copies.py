@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
@@ -17,6 +17,9 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.friends.record import Friend, key_pair
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.friends import FriendCopy
 
 log = logging.getLogger(__name__)
 
@@ -41,7 +44,7 @@ class Copy:
     can_cancel: bool = True
     job: Job | None = None
 
-    def as_json(self) -> dict[str, Any]:
+    def as_json(self) -> FriendCopy:
         return {
             "isRunning": self.is_running,
             "isCanceled": self.is_canceled,

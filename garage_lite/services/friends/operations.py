@@ -4,21 +4,37 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.backup.operations import BACKUPS
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.services.friends.protocol import Status
     from garage_lite.services.friends.service import Friends, Friendship
+    from garage_lite.web.admin.api.friends import (
+        AddFriendRequest,
+        CancelFriendCopyRequest,
+        ExportFriendBackupRequest,
+        Friend,
+        FriendHere,
+        FriendThere,
+        GetFriendRecoveryCodeRequest,
+        GetFriendRecoveryCodeResponse,
+        ImportFriendBackupRequest,
+        InviteFriendRequest,
+        InviteFriendResponse,
+        RemoveFriendRequest,
+        RemoveFriendResponse,
+    )
 
 FRIENDS: Final[ServiceKey[Lazy[Friends]]] = ServiceKey()
 _INVITATION_SECONDS: Final = 7 * 24 * 3600
@@ -30,18 +46,17 @@ async def _friends(context: AdminContext) -> Friends:
     return await context.services.require(FRIENDS).get()
 
 
-@untyped_reads("ListFriends", refresh=False)
-async def list_friends(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListFriends, refresh=False)
+async def list_friends(context: AdminContext, request: None) -> list[Friend]:
     friends = await context.services.require(FRIENDS).existing()
     found = sorted(friends.by_name.items()) if friends else []
     return await asyncio.gather(*(_friend_json(context, each) for _, each in found))
 
 
-@untyped_changes("InviteFriend", password=True)
-async def invite(context: AdminContext, fields: AdminFields) -> Any:
-    text, space = fields.text("name"), fields.number("space")
-    seconds = fields.optional_number("expiresInSecs")
-    fields.end()
+@changes(ops.InviteFriend, password=True)
+async def invite(context: AdminContext, request: InviteFriendRequest) -> InviteFriendResponse:
+    text, space = request["name"], request["space"]
+    seconds = request.get("expiresInSecs")
     seconds = _INVITATION_SECONDS if seconds is None else seconds
     if not 0 < seconds <= _INVITATION_SECONDS_MAX:
         raise bad_request(coded("friend.expiry", "A code can last from 1 second to 30 days."))
@@ -59,11 +74,10 @@ async def invite(context: AdminContext, fields: AdminFields) -> Any:
     }
 
 
-@untyped_changes("AddFriend", password=True)
-async def add(context: AdminContext, fields: AdminFields) -> Any:
-    text, name = fields.text("code"), fields.optional_text("name")
-    space = fields.optional_number("space") or 0
-    fields.end()
+@changes(ops.AddFriend, password=True)
+async def add(context: AdminContext, request: AddFriendRequest) -> Friend:
+    text, name = request["code"], request.get("name")
+    space = request.get("space") or 0
     friends = await _friends(context)
     from garage_lite.services.friends.codes import decode
     from garage_lite.services.friends.record import normal_name, suggested_name
@@ -76,10 +90,9 @@ async def add(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friendship)
 
 
-@untyped_changes("RemoveFriend", password=True)
-async def remove(context: AdminContext, fields: AdminFields) -> Any:
-    text, delete_backup = fields.text("name"), fields.flag("deleteBackup")
-    fields.end()
+@changes(ops.RemoveFriend, password=True)
+async def remove(context: AdminContext, request: RemoveFriendRequest) -> RemoveFriendResponse:
+    text, delete_backup = request["name"], bool(request.get("deleteBackup"))
     friends = await _friends(context)
     friendship = friends.named(text)
     name, here = friendship.friend.name, await _here_json(friendship)
@@ -92,35 +105,33 @@ async def remove(context: AdminContext, fields: AdminFields) -> Any:
     return {"name": name, "keptBucket": None if is_deleted or not here else here["bucket"]}
 
 
-@untyped_changes("GetFriendRecoveryCode", password=True, refresh=False)
-async def get_recovery_code(context: AdminContext, fields: AdminFields) -> Any:
-    name = fields.text("name")
-    fields.end()
+@changes(ops.GetFriendRecoveryCode, password=True, refresh=False)
+async def get_recovery_code(
+    context: AdminContext, request: GetFriendRecoveryCodeRequest
+) -> GetFriendRecoveryCodeResponse:
+    name = request["name"]
     return {"recoveryCode": (await _friends(context)).recovery_code(name).encode()}
 
 
-@untyped_changes("ImportFriendBackup", password=True, refresh=False)
-async def import_backup(context: AdminContext, fields: AdminFields) -> Any:
-    name, folder = fields.text("name"), fields.text("folder")
-    fields.end()
+@changes(ops.ImportFriendBackup, password=True, refresh=False)
+async def import_backup(context: AdminContext, request: ImportFriendBackupRequest) -> Friend:
+    name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_import(name, folder)
     return await _friend_json(context, friends.named(name))
 
 
-@untyped_changes("ExportFriendBackup", password=True, refresh=False)
-async def export_backup(context: AdminContext, fields: AdminFields) -> Any:
-    name, folder = fields.text("name"), fields.text("folder")
-    fields.end()
+@changes(ops.ExportFriendBackup, password=True, refresh=False)
+async def export_backup(context: AdminContext, request: ExportFriendBackupRequest) -> Friend:
+    name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_export(name, folder)
     return await _friend_json(context, friends.named(name))
 
 
-@untyped_changes("CancelFriendCopy", password=False, refresh=False)
-async def cancel_copy(context: AdminContext, fields: AdminFields) -> Any:
-    name = fields.text("name")
-    fields.end()
+@changes(ops.CancelFriendCopy, password=False, refresh=False)
+async def cancel_copy(context: AdminContext, request: CancelFriendCopyRequest) -> Friend:
+    name = request["name"]
     friends = await _friends(context)
     friendship = friends.named(name)
     if not (jobs := friends.copies.cancel(friendship.friend)):
@@ -134,9 +145,10 @@ async def cancel_copy(context: AdminContext, fields: AdminFields) -> Any:
     return await _friend_json(context, friendship)
 
 
-async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[str, Any]:
+async def _friend_json(context: AdminContext, friendship: Friendship) -> Friend:
     friend, links = friendship.friend, friendship.links
     copies = (await _friends(context)).copies
+    state: Literal["invited", "expired", "online", "offline"]
     if friend.key is None:
         state = "invited" if context.clock.now_ms() < friend.expires_ms else "expired"
     else:
@@ -155,12 +167,12 @@ async def _friend_json(context: AdminContext, friendship: Friendship) -> dict[st
         "lastError": links.error.message if state == "offline" and links.error else None,
         "here": await _here_json(friendship),
         "there": there,
-        "import": (copy := copies.last(friend, "import")) and copy.as_json(),
-        "export": (copy := copies.last(friend, "export")) and copy.as_json(),
+        "import": copy.as_json() if (copy := copies.last(friend, "import")) else None,
+        "export": copy.as_json() if (copy := copies.last(friend, "export")) else None,
     }
 
 
-async def _here_json(friendship: Friendship) -> dict[str, Any] | None:
+async def _here_json(friendship: Friendship) -> FriendHere | None:
     try:
         bucket = friendship.files.bucket
     except NodeError:
@@ -172,6 +184,6 @@ async def _here_json(friendship: Friendship) -> dict[str, Any] | None:
     return {"bucket": name, **_status_json(status)}
 
 
-def _status_json(status: Status | None) -> dict[str, Any]:
+def _status_json(status: Status | None) -> FriendThere:
     space, used, last_run_ms = status or (None, None, None)
     return {"space": space, "used": used, "lastRunAt": format_optional_date(last_run_ms)}

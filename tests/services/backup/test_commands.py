@@ -12,10 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.cli.local.backup_output import showing_progress
-from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup import remote
-from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM

@@ -135,7 +135,7 @@ def test_a_rotated_disks_damage_is_news_only_once_or_if_it_grows():
 def test_restore_files_names_its_list_of_skipped_objects_on_a_line_of_its_own(monkeypatch, capsys):
     job = {"id": "1", "restored": {}, "kept": {"objects": 0}, "unchanged": 0, "failed": 1}
     listing = {"madeAt": "2026-01-01T00:00:00.000Z", "bucketId": "ab"}
-    for name, result in (("_listing", listing), ("_target_bucket", "ab")):
+    for name, result in (("_listing", listing), ("_target_bucket", ("ab", False))):
         monkeypatch.setattr(backup_files, name, AsyncMock(return_value=result))
     ended = job | {"namesFile": "/meta/a\nb.txt"}
     monkeypatch.setattr(backup_files, "wait_for_job", AsyncMock(return_value=ended))

@@ -136,19 +136,24 @@ class BackupSchedule(TypedDict):
     """The time of the last complete backup in this folder"""
 
 
-class BackupLastGood(TypedDict):
-    """A complete backup"""
+class BackupDestinationLastGood(TypedDict):
+    """The last complete backup in a destination"""
 
     madeAt: DateTime
     """The point in time that the backup captures"""
     ageSeconds: Count
     """The time since then, by the node's clock"""
-    folder: str
-    """Its folder"""
     objects: Count
     """The number of objects in it"""
     bytes: Count
     """Its size"""
+
+
+class BackupLastGood(BackupDestinationLastGood):
+    """A complete backup"""
+
+    folder: str
+    """Its folder"""
 
 
 class BackupError(TypedDict):
@@ -201,21 +206,8 @@ class BackupRetention(TypedDict, total=False):
     """The newest one of each of so many months"""
 
 
-class BackupDestinationLastGood(TypedDict):
-    """The last complete backup in a destination"""
-
-    madeAt: DateTime
-    """The point in time that the backup captures"""
-    ageSeconds: Count
-    """The time since then, by the node's clock"""
-    objects: Count
-    """The number of objects in it"""
-    bytes: Count
-    """Its size"""
-
-
 class BackupDestinationCheck(TypedDict):
-    """The daily check's present pass over the backup, or null before the first."""
+    """The daily check's present pass over a backup"""
 
     checkedBytes: int
     """Size of the files that the pass has covered"""
@@ -230,7 +222,7 @@ class BackupDestinationCheck(TypedDict):
 
 
 class BackupDestinationWaiting(TypedDict):
-    """The scheduled job that waits, or null if none does or it is about to start."""
+    """A scheduled job that waits"""
 
     job: Literal["run", "verification", "check"]
     """What waits"""
@@ -281,7 +273,29 @@ class BackupRotation(TypedDict):
     """How long a disk may stay away"""
 
 
-class BackupDestination(TypedDict):
+class BackupDestinationSpace(TypedDict):
+    """The fields of a destination about its buckets, space and disks"""
+
+    leftOut: list[BackupNamedBucket]
+    """The buckets that its runs leave out"""
+    shortage: BackupShortage | None
+    """Set if the data did not seem to fit when the schedule was set"""
+    oldVersions: BackupOldVersions | None
+    """Set if its bucket has versioning"""
+    rotation: BackupRotation | None
+    """Set if it is rotated"""
+
+
+class BackupDestinationRestore(TypedDict):
+    """The fields of a destination about a restore of files"""
+
+    restoreProgress: BackupProgress | None
+    """The progress of a restore of files from it, also of a paused one"""
+    isRestorePaused: bool
+    """Whether that restore is paused"""
+
+
+class BackupDestination(BackupDestinationSpace, BackupDestinationRestore):
     """A scheduled destination"""
 
     destination: str
@@ -320,10 +334,6 @@ class BackupDestination(TypedDict):
     """The progress of its run or verification"""
     check: BackupDestinationCheck | None
     """The daily check's present pass over the backup, or null before the first"""
-    restoreProgress: BackupProgress | None
-    """The progress of a restore of files from it, also of a paused one"""
-    isRestorePaused: bool
-    """Whether that restore is paused"""
     waiting: BackupDestinationWaiting | None
     """The scheduled job that waits, or null if none does or it is about to start"""
     pausedAt: DateTime | None
@@ -332,14 +342,6 @@ class BackupDestination(TypedDict):
     """Whether a requested run has yet to end"""
     isVerificationRequested: bool
     """Whether a requested verification has yet to end"""
-    leftOut: list[BackupNamedBucket]
-    """The buckets that its runs leave out"""
-    shortage: BackupShortage | None
-    """Set if the data did not seem to fit when the schedule was set"""
-    oldVersions: BackupOldVersions | None
-    """Set if its bucket has versioning"""
-    rotation: BackupRotation | None
-    """Set if it is rotated"""
 
 
 class BackupStatus(TypedDict):
@@ -419,29 +421,8 @@ class SetBackupScheduleRequest(TypedDict, total=False):
     """A scheduled folder. Both become rotated"""
 
 
-class StartBackupParameters(TypedDict, total=False):
-    """The query of StartBackup."""
-
-    destination: str
-    """The address of one scheduled destination; by default all"""
-
-
-class VerifyBackupParameters(TypedDict, total=False):
-    """The query of VerifyBackup."""
-
-    destination: str
-    """The address of one scheduled destination; by default all"""
-
-
-class PauseBackupParameters(TypedDict, total=False):
-    """The query of PauseBackup."""
-
-    destination: str
-    """The address of one scheduled destination; by default all"""
-
-
-class ResumeBackupParameters(TypedDict, total=False):
-    """The query of ResumeBackup."""
+class BackupSelection(TypedDict, total=False):
+    """The query of StartBackup, VerifyBackup, PauseBackup and ResumeBackup."""
 
     destination: str
     """The address of one scheduled destination; by default all"""
@@ -457,7 +438,7 @@ class ConfirmBackupPassphraseRequest(TypedDict):
 
 
 class ChangeBackupPassphraseRequest(TypedDict):
-    """The request of ChangeBackupPassphrase."""
+    """A new passphrase for a backup"""
 
     destination: str
     """The address of a scheduled destination"""

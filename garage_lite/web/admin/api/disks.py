@@ -17,7 +17,7 @@ class LocalRemoveDiskRequest(TypedDict):
 
 
 class DiskJobStillUsedInner(TypedDict):
-    """An entry of the list: what it still keeps there."""
+    """Something that the node still keeps on an emptied disk."""
 
     role: str
     """`metadata`, `data` or `backup`"""
@@ -96,8 +96,7 @@ class LocalGetDiskJobsResponse(TypedDict):
 
 
 class LocalListDisksResponseDisksInnerSmartInner(TypedDict):
-    """An entry of the list: the last SMART reading of each drive below it, since the node
-    started."""
+    """The last SMART reading of a drive since the node started."""
 
     device: str
     """Its name under /dev, or empty if no local drive was found"""
@@ -112,7 +111,7 @@ class LocalListDisksResponseDisksInnerSmartInner(TypedDict):
 
 
 class LocalListDisksResponseDisksInner(TypedDict):
-    """An entry of the list: the disks with data, metadata or a scheduled backup."""
+    """A disk with data, metadata or a scheduled backup."""
 
     id: str
     """Stays the same for as long as the node uses the disk"""
@@ -156,7 +155,7 @@ class LocalListDisksResponse(TypedDict):
 
 
 class LocalAcknowledgeDiskRequest(TypedDict):
-    """The request of AcknowledgeDisk."""
+    """The disk whose warning is dismissed."""
 
     disk: str
     """The disk's id, its path, or its mount point"""

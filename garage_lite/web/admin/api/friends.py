@@ -5,19 +5,6 @@ from typing import Annotated, Literal, NotRequired, TypedDict
 from garage_lite.web.admin.api.common import Count, DateTime, Schema
 
 
-class FriendHere(TypedDict):
-    """The friend's backup on this node, if it has space here."""
-
-    bucket: str
-    """The vault that holds it"""
-    space: Count | None
-    """The bytes offered"""
-    used: Count | None
-    """The bytes in use, with old versions"""
-    lastRunAt: DateTime | None
-    """When the backup last changed"""
-
-
 class FriendThere(TypedDict):
     """This node's backup at the friend's, if it has space there. The figures are null while the
     friend is offline."""
@@ -30,23 +17,15 @@ class FriendThere(TypedDict):
     """When the backup last changed"""
 
 
-class FriendImport(TypedDict):
-    """The last import. A restart stops it. Reports are kept for a week."""
+class FriendHere(FriendThere):
+    """The friend's backup on this node, if it has space here."""
 
-    isRunning: bool
-    """Whether it still runs"""
-    doneBytes: Count
-    """The bytes imported so far"""
-    totalBytes: Count
-    """The size of the folder"""
-    error: str | None
-    """Why it failed"""
-    isCanceled: bool
-    """Whether it was canceled. It then has an error too"""
+    bucket: str
+    """The vault that holds it"""
 
 
-class FriendExport(TypedDict):
-    """The last export. A restart stops it, and drops a report that is older than a week."""
+class FriendCopy(TypedDict):
+    """An import or export of a friend's backup."""
 
     isRunning: bool
     """Whether it still runs"""
@@ -58,6 +37,14 @@ class FriendExport(TypedDict):
     """Why it failed"""
     isCanceled: bool
     """Whether it was canceled. It then has an error too"""
+
+
+class FriendImport(FriendCopy):
+    """The last import. A restart stops it. Reports are kept for a week."""
+
+
+class FriendExport(FriendCopy):
+    """The last export. A restart stops it. Reports are kept for a week."""
 
 
 _FriendImport = TypedDict(
@@ -92,94 +79,94 @@ class Friend(_FriendImport):
 
 
 class InviteFriendRequest(TypedDict):
-    """The request of InviteFriend."""
+    """An offer of space to a friend."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
     space: Count
-    """NODESC"""
+    """The bytes to offer, or 0 to only ask for space"""
     expiresInSecs: NotRequired[Count | None]
-    """NODESC"""
+    """How long the code is valid: 7 days by default, and at most 30"""
 
 
 class InviteFriendResponse(TypedDict):
-    """The response of InviteFriend."""
+    """An invitation."""
 
     name: str
-    """NODESC"""
+    """The name in its normal form"""
     code: str
-    """NODESC"""
+    """The code to send to the friend; it can be used once"""
     addresses: list[str]
-    """NODESC"""
+    """This node's addresses in the code"""
     isLocalOnly: bool
-    """NODESC"""
+    """Whether they work only in this network or over a VPN"""
     expiresAt: DateTime
-    """NODESC"""
+    """When the code expires"""
 
 
 class AddFriendRequest(TypedDict):
-    """The request of AddFriend."""
+    """An invitation to accept."""
 
     code: str
-    """NODESC"""
+    """The code that the friend has sent"""
     name: NotRequired[str | None]
-    """NODESC"""
+    """Your name for the friend; by default that of the friend's box"""
     space: NotRequired[Count | None]
-    """NODESC"""
+    """The bytes to offer in return; by default none"""
 
 
 class RemoveFriendRequest(TypedDict):
-    """The request of RemoveFriend."""
+    """The friend to remove."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
     deleteBackup: NotRequired[bool | None]
-    """NODESC"""
+    """True to also delete the friend's backup on this node"""
 
 
 class RemoveFriendResponse(TypedDict):
-    """The response of RemoveFriend."""
+    """A removed friend."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
     keptBucket: str | None
-    """NODESC"""
+    """The bucket in which the friend's backup stays, if it does"""
 
 
 class GetFriendRecoveryCodeRequest(TypedDict):
-    """The request of GetFriendRecoveryCode."""
+    """The friend who holds this node's backup."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
 
 
 class GetFriendRecoveryCodeResponse(TypedDict):
-    """The response of GetFriendRecoveryCode."""
+    """A recovery code."""
 
     recoveryCode: str
-    """NODESC"""
+    """The code with which a new box reaches the backup at the friend's"""
 
 
 class ImportFriendBackupRequest(TypedDict):
-    """The request of ImportFriendBackup."""
+    """A friend's backup on a disk."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
     folder: str
-    """NODESC"""
+    """The absolute path of an encrypted backup that the node can read"""
 
 
 class ExportFriendBackupRequest(TypedDict):
-    """The request of ExportFriendBackup."""
+    """Where to put a friend's backup."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""
     folder: str
-    """NODESC"""
+    """The absolute path of a new or empty folder that the node can write to"""
 
 
 class CancelFriendCopyRequest(TypedDict):
-    """The request of CancelFriendCopy."""
+    """The friend whose import or export is to stop."""
 
     name: str
-    """NODESC"""
+    """Your name for the friend"""

@@ -427,13 +427,13 @@ GetBackupStatus: Operation[None, backup.BackupStatus]
 """Garage Lite: show this node's backup schedule and last backup"""
 SetBackupSchedule: Operation[backup.SetBackupScheduleRequest, backup.BackupStatus]
 """Garage Lite: set or remove the backup schedule"""
-StartBackup: Operation[backup.StartBackupParameters, backup.BackupStatus]
+StartBackup: Operation[backup.BackupSelection, backup.BackupStatus]
 """Garage Lite: start the scheduled backup now"""
-VerifyBackup: Operation[backup.VerifyBackupParameters, backup.BackupStatus]
+VerifyBackup: Operation[backup.BackupSelection, backup.BackupStatus]
 """Garage Lite: start verifying the scheduled backup"""
-PauseBackup: Operation[backup.PauseBackupParameters, backup.BackupStatus]
+PauseBackup: Operation[backup.BackupSelection, backup.BackupStatus]
 """Garage Lite: pause the runs, checks and file restores of scheduled backups"""
-ResumeBackup: Operation[backup.ResumeBackupParameters, backup.BackupStatus]
+ResumeBackup: Operation[backup.BackupSelection, backup.BackupStatus]
 """Garage Lite: resume paused backups"""
 ConfirmBackupPassphrase: Operation[backup.ConfirmBackupPassphraseRequest, backup.BackupStatus]
 """Garage Lite: confirm that the owner has a backup's generated passphrase"""

@@ -2,36 +2,44 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.wire.pairing.recovery_kit import unseal
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster_keys import (
+        ClusterKeys,
+        GiveUpClusterKeyRequest,
+        ImportClusterKeysRequest,
+        MarkClusterKeysSavedRequest,
+    )
 
 
-@untyped_reads("ListClusterKeys")
-async def list_keys(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListClusterKeys)
+async def list_keys(context: AdminContext, request: None) -> ClusterKeys:
     """List the keys as this node knows them. This works without a quorum."""
     if context.storage.keyring.records():
         await context.storage.keyring.synchronize()
     return await _listing(context)
 
 
-@untyped_changes("RotateClusterKey", body=Body.NONE, password=False, needs_quorum=True)
-async def rotate(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RotateClusterKey, body=Body.NONE, password=False, needs_quorum=True)
+async def rotate(context: AdminContext, request: None) -> ClusterKeys:
     await context.storage.keyring.rotate()
     return await _listing(context)
 
 
-@untyped_changes("ImportClusterKeys", password=False, needs_quorum=True)
-async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.ImportClusterKeys, password=False, needs_quorum=True)
+async def import_keys(context: AdminContext, request: ImportClusterKeysRequest) -> ClusterKeys:
     """Restore this cluster's keys from the text of a recovery kit or of a key file."""
-    kit, phrase = fields.optional_text("kit"), fields.optional_text("phrase")
-    key_file = fields.optional_text("keyFile")
-    fields.end()
+    kit, phrase = request.get("kit"), request.get("phrase")
+    key_file = request.get("keyFile")
     if kit is not None and phrase is not None and key_file is None:
         secrets = (await context.access.tokens.hasher.run(lambda: unseal(kit, phrase))).cluster_keys
     elif key_file is not None and kit is None and phrase is None:
@@ -42,13 +50,10 @@ async def import_keys(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@untyped_changes("MarkClusterKeysSaved", password=False, needs_quorum=True)
-async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.MarkClusterKeysSaved, password=False, needs_quorum=True)
+async def mark_saved(context: AdminContext, request: MarkClusterKeysSavedRequest) -> ClusterKeys:
     """Record that the caller has stored a kit, or another copy of these keys, off the node."""
-    ids = fields.raw("ids")
-    fields.end()
-    if not isinstance(ids, list) or not all(isinstance(each, str) for each in ids):
-        raise bad_request("ids must be a list of cluster key ids.")
+    ids = request["ids"]
     known = {record.id for record in context.storage.keyring.records()}
     if unknown := sorted(set(ids) - known):
         raise bad_request(f"There is no cluster key {unknown[0][:100]!r}.")
@@ -56,15 +61,13 @@ async def mark_saved(context: AdminContext, fields: AdminFields) -> Any:
     return await _listing(context)
 
 
-@untyped_changes("GiveUpClusterKey", password=True, needs_quorum=True)
-async def give_up(context: AdminContext, fields: AdminFields) -> Any:
-    key_id = fields.text("id")
-    fields.end()
-    await context.storage.keyring.give_up(key_id.strip().lower())
+@changes(ops.GiveUpClusterKey, password=True, needs_quorum=True)
+async def give_up(context: AdminContext, request: GiveUpClusterKeyRequest) -> ClusterKeys:
+    await context.storage.keyring.give_up(request["id"].strip().lower())
     return await _listing(context)
 
 
-async def _listing(context: AdminContext) -> dict[str, Any]:
+async def _listing(context: AdminContext) -> ClusterKeys:
     keyring = context.storage.keyring
     found = await keyring.status()
     directories = [each.path for each in context.blocks.files.directories]

@@ -2,43 +2,50 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.text.coded import CodedText, coded
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.disks import named_disk
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
+from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.core.workers.block.emptying.service import EmptyingStatus
+    from garage_lite.web.admin.api.disks import (
+        DiskJob,
+        LocalCancelDiskJobRequest,
+        LocalCancelDiskJobResponse,
+        LocalGetDiskJobsResponse,
+        LocalRemoveDiskRequest,
+    )
 
 
-@untyped_changes("RemoveDisk", "node", password=True, refresh=False)
-async def remove_disk(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.RemoveDisk, password=True, refresh=False)
+async def remove_disk(context: AdminContext, request: LocalRemoveDiskRequest) -> DiskJob:
     """Start to move a disk's data to the other disks, preferably to `target`."""
-    name, target_name = fields.text("disk"), fields.optional_text("target")
-    is_gone = fields.flag("gone")
-    fields.end()
+    name, target_name = request["disk"], request.get("target")
+    is_gone = bool(request.get("gone"))
     await context.disks.examine()
     source = data_directory(context, name)
     target = None if target_name is None else data_directory(context, target_name)
     return job_json(await context.workers.emptying.start(source, target, is_gone=is_gone))
 
 
-@untyped_changes("CancelDiskJob", "node", password=False, refresh=False)
-async def cancel_disk_job(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.CancelDiskJob, password=False, refresh=False)
+async def cancel_disk_job(
+    context: AdminContext, request: LocalCancelDiskJobRequest
+) -> LocalCancelDiskJobResponse:
     """Stop emptying a disk, and use it again."""
-    name = fields.text("disk")
-    fields.end()
-    await context.workers.emptying.cancel(data_directory(context, name))
+    await context.workers.emptying.cancel(data_directory(context, request["disk"]))
     return {}
 
 
-@untyped_reads("GetDiskJobs", "node", refresh=False)
-async def get_disk_jobs(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetDiskJobs, refresh=False)
+async def get_disk_jobs(context: AdminContext, request: None) -> LocalGetDiskJobsResponse:
     return {"jobs": [job_json(each) for each in context.workers.emptying_statuses()]}
 
 
@@ -52,7 +59,7 @@ def data_directory(context: AdminContext, name: str) -> BlockDirectory:
     raise bad_request(coded("disk.job.no_data", text, path=parts[0].path))
 
 
-def job_json(status: EmptyingStatus) -> dict[str, Any]:
+def job_json(status: EmptyingStatus) -> DiskJob:
     record, error = status.record, status.error
     return {
         "disk": record.disk,
@@ -60,7 +67,7 @@ def job_json(status: EmptyingStatus) -> dict[str, Any]:
         "target": record.target,
         "gone": record.is_gone,
         "state": status.state.value,
-        "phase": status.phase and status.phase.value,
+        "phase": status.phase.value if status.phase else None,
         "started": format_date(record.started_ms),
         "ended": format_optional_date(record.ended_ms),
         "bytesDone": status.done_bytes,
@@ -73,5 +80,7 @@ def job_json(status: EmptyingStatus) -> dict[str, Any]:
         "canUnplug": status.can_unplug,
         "stillUsed": [{"role": each.role.value, "path": each.path} for each in status.still_used],
         "error": error and str(error),
-        "errorText": error.as_json() if isinstance(error, CodedText) else None,
+        "errorText": {"messageCode": error.code, "values": error.values}
+        if isinstance(error, CodedText)
+        else None,
     }

@@ -3,28 +3,38 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskStatus, with_stopped_store
 from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import (
+        LocalAcknowledgeDiskRequest,
+        LocalAcknowledgeDiskResponse,
+        LocalListDisksResponse,
+        LocalListDisksResponseDisksInner,
+        LocalListDisksResponseDisksInnerSmartInner,
+    )
 
 
-@untyped_reads("ListDisks", "node", refresh=False)
-async def list_disks(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListDisks, refresh=False)
+async def list_disks(context: AdminContext, request: None) -> LocalListDisksResponse:
     """List the disks with their states. A disk with both metadata and data is listed once."""
     node = context.facts.node
     statuses = [as_shown(context, each) for each in await disk_statuses(context)]
     smart = {disk.id: [_smart_json(each) for each in disk.smart] for disk in context.disks}
     return {
         "name": display_name(context, node) or node.hex()[:16],
-        "disks": [_disk_json(each) | {"smart": smart.get(each.id, [])} for each in statuses],
+        "disks": [_disk_json(each, smart.get(each.id, [])) for each in statuses],
     }
 
 
@@ -33,13 +43,13 @@ def as_shown(context: AdminContext, disk: DiskStatus) -> DiskStatus:
     return replace(disk, health=with_stopped_store(disk.health, failure, context.clock.now_ms()))
 
 
-@untyped_changes("AcknowledgeDisk", "node", password=False, refresh=False)
-async def acknowledge_disk(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.AcknowledgeDisk, password=False, refresh=False)
+async def acknowledge_disk(
+    context: AdminContext, request: LocalAcknowledgeDiskRequest
+) -> LocalAcknowledgeDiskResponse:
     """End the warning about a failing disk, until it has another error or SMART gets worse."""
-    name = fields.text("disk")
-    fields.end()
     await context.disks.examine()
-    parts = named_disk(context, name)
+    parts = named_disk(context, request["disk"])
     if not any({Cause.IO_ERRORS, Cause.SMART} & each.health.causes.keys() for each in parts):
         text = "The disk of {path} is not reported as failing."
         raise bad_request(coded("disk.not_failing", text, path=parts[0].path))
@@ -64,7 +74,7 @@ def named_disk(context: AdminContext, name: str) -> list[Disk]:
     return found[0]
 
 
-def _smart_json(found: DriveReading) -> dict[str, Any]:
+def _smart_json(found: DriveReading) -> LocalListDisksResponseDisksInnerSmartInner:
     return {
         "device": found.drive,
         "model": found.reading.model,
@@ -74,16 +84,19 @@ def _smart_json(found: DriveReading) -> dict[str, Any]:
     }
 
 
-def _disk_json(disk: DiskStatus) -> dict[str, Any]:
+def _disk_json(
+    disk: DiskStatus, smart: list[LocalListDisksResponseDisksInnerSmartInner]
+) -> LocalListDisksResponseDisksInner:
     evidence = disk.health.evidence
     return {
         "id": disk.id,
         "path": disk.path,
         "roles": [role.value for role in disk.roles],
         "state": disk.health.state.value,
-        "since": evidence and format_date(evidence.since_ms),
+        "since": format_date(evidence.since_ms) if evidence else None,
         "reason": evidence.reason if evidence else "",
         "failing": disk.health.failure_signs or None,
         "freeBytes": disk.free if disk.total else None,
         "totalBytes": disk.total or None,
+        "smart": smart,
     }

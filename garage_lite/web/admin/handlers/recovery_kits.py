@@ -8,25 +8,32 @@ from __future__ import annotations
 
 import asyncio
 import textwrap
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.store.keyring.keys import id_of
 from garage_lite.core.wire.pairing.recovery_kit import CONFIG_CHARS_MAX, RecoveryKit, seal
 from garage_lite.core.wire.pairing.wordlist import new_phrase
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.cluster_keys import (
+        CreateRecoveryKitResponse,
+        ListRecoveryKitsResponse,
+    )
 
 KITS: Final = "recovery-kits"
 _LINE_CHARS: Final = 72
 
 
-@untyped_changes("CreateRecoveryKit", body=Body.NONE, password=True, refresh=False)
-async def create_kit(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.CreateRecoveryKit, body=Body.NONE, password=True, refresh=False)
+async def create_kit(context: AdminContext, request: None) -> CreateRecoveryKitResponse:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
     mesh = context.require_mesh()
     keys = await context.storage.keyring.keys_for_kit()
@@ -62,15 +69,15 @@ def _scope(kit: RecoveryKit) -> str:
     return f"{translate('en', 'kit.hint')} {translate('en', more)}"
 
 
-@untyped_reads("ListRecoveryKits", refresh=False)
-async def get_kits(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListRecoveryKits, refresh=False)
+async def get_kits(context: AdminContext, request: None) -> ListRecoveryKitsResponse:
     """Report for each node in the layout whether its last kit was created under the current layout
     version. No kit is current while a cluster key that is in use has not been saved."""
     made = context.catalog.setting(KITS) or {}
     version = context.layout.history.current.number
     records = context.storage.keyring.records()
     lacks_key = any(record.used and not record.saved for record in records)
-    shown = []
+    shown: ListRecoveryKitsResponse = []
     for node in sorted({*context.layout.history.current.roles, context.facts.node}):
         at, made_s = made.get(node.hex()) or (None, None)
         shown.append(

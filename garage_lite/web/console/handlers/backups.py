@@ -25,7 +25,7 @@ import contextlib
 import logging
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
 
@@ -41,12 +41,19 @@ from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume, attached_volume
 from garage_lite.web.admin import operations
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import (
+        ChangeBackupPassphraseRequest,
+        SetBackupScheduleRequest,
+    )
 
 log = logging.getLogger(__name__)
 
@@ -177,14 +184,14 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
         raise bad_request("The interval must be between one minute and 366 days.")
     if backups.refusal is not None:
         raise AdminError("InvalidRequest", backups.refusal)
-    wanted: dict[str, Any] = {
+    wanted: SetBackupScheduleRequest = {
         "add": True,
         "intervalSeconds": interval_s,
         "force": fields.get("force") is True,
-        **{
-            name: fields[name] for name in ("leaveOut", "include", "rotateWith") if fields.get(name)
-        },
     }
+    for name in ("leaveOut", "include", "rotateWith"):  # The operation validates them.
+        if fields.get(name):
+            wanted[name] = fields[name]
     if passphrase := trim(str(fields.get("passphrase", ""))):
         wanted |= {"encrypt": True, "passphrase": passphrase, "refuseWeakPassphrase": True}
     elif "address" in fields or fields.get("encrypt") is True:
@@ -197,7 +204,7 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
                     wanted |= _server(ctx, fields)
                 else:
                     wanted["destination"] = await _prepare(ctx, fields, "encrypt" in wanted)
-                status = await operations.call(ctx.node.admin, "SetBackupSchedule", wanted)
+                status = await operations.perform(ctx.node.admin, ops.SetBackupSchedule(wanted))
             except AdminError:
                 with contextlib.suppress(Refused):  # the first error is the one to report
                     await _detach_others(ctx)
@@ -213,14 +220,16 @@ async def set_schedule(ctx: RequestContext) -> web.StreamResponse:
     return as_json({})
 
 
-def _server(ctx: RequestContext, fields: dict[str, Any]) -> dict[str, Any]:
+def _server(ctx: RequestContext, fields: dict[str, Any]) -> SetBackupScheduleRequest:
     """Return the parameters of SetBackupSchedule that describe an S3 server or a friend."""
     address = plain(unquote(str(fields["address"])))
     if not re.match(r"(?i)https?://|friend:", address):
         raise AdminError("InvalidRequest", ctx.t("restore.no_address"))
-    names = ("accessKeyId", "secretAccessKey", "sessionToken", "region")
-    typed = {name: trim(str(fields.get(name, ""))) for name in names}
-    return {"destination": address} | {name: text for name, text in typed.items() if text}
+    request: SetBackupScheduleRequest = {"destination": address}
+    for name in ("accessKeyId", "secretAccessKey", "sessionToken", "region"):
+        if text := trim(str(fields.get(name, ""))):
+            request[name] = text
+    return request
 
 
 async def _attach(ctx: RequestContext, id: str) -> Any:
@@ -275,7 +284,8 @@ async def _destination(ctx: RequestContext, fields: dict[str, Any]) -> str:
 async def _sheet(ctx: RequestContext, address: str) -> dict[str, Any]:
     admin, code = ctx.node.admin, {}
     if address.startswith(FRIEND_PREFIX):
-        code = await operations.call(admin, "GetFriendRecoveryCode", {"name": address})
+        found = await operations.perform(admin, ops.GetFriendRecoveryCode({"name": address}))
+        code = {"recoveryCode": found["recoveryCode"]}
     return {
         **code,
         "name": display_name(admin, admin.facts.node),
@@ -293,13 +303,14 @@ async def show_sheet(ctx: RequestContext) -> web.StreamResponse:
 
 async def change_passphrase(ctx: RequestContext) -> web.StreamResponse:
     address = await _destination(ctx, fields := await ctx.json())
-    wanted = {"generatedPassphrase": _backups(ctx).new_passphrase()}
+    request: ChangeBackupPassphraseRequest = {"destination": address}
     if chosen := trim(str(fields.get("passphrase", ""))):
         if is_weak_passphrase(chosen):
             raise bad_request(TOO_WEAK)
-        wanted = {"passphrase": chosen}
-    request = {"destination": address, **wanted}
-    await operations.call(ctx.node.admin, "ChangeBackupPassphrase", request)
+        request["passphrase"] = chosen
+    else:
+        request["generatedPassphrase"] = _backups(ctx).new_passphrase()
+    await operations.perform(ctx.node.admin, ops.ChangeBackupPassphrase(request))
     return as_json(await _sheet(ctx, address))
 
 
@@ -313,14 +324,14 @@ async def switch_off(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def import_disk(ctx: RequestContext) -> web.StreamResponse:
-    return await _copy_with_disk(ctx, "ImportFriendBackup")
+    return await _copy_with_disk(ctx, is_import=True)
 
 
 async def export_disk(ctx: RequestContext) -> web.StreamResponse:
-    return await _copy_with_disk(ctx, "ExportFriendBackup")
+    return await _copy_with_disk(ctx, is_import=False)
 
 
-async def _copy_with_disk(ctx: RequestContext, operation: str) -> web.StreamResponse:
+async def _copy_with_disk(ctx: RequestContext, *, is_import: bool) -> web.StreamResponse:
     fields, disks = await ctx.json(), ctx.node.backup_disks.carried
     await require_password(ctx, str(fields.get("password", "")))
     volume = str(fields.get("volume"))
@@ -328,12 +339,14 @@ async def _copy_with_disk(ctx: RequestContext, operation: str) -> web.StreamResp
         async with ctx.node.backup_disks.lock:
             try:
                 parent = (await _attach(ctx, volume))["path"]
-                if operation == "ImportFriendBackup":
+                if is_import:
                     folder = await _carried_folder(ctx, parent)
                 else:
                     folder = f"{parent}/friend-{re.sub('[^a-z0-9-]', '', str(fields.get('name')))}"
-                request = {"name": fields.get("name"), "folder": folder}
-                friend = await operations.call(ctx.node.admin, operation, request)
+                name: Any = fields.get("name")  # The operation validates it.
+                operation = ops.ImportFriendBackup if is_import else ops.ExportFriendBackup
+                call = operation({"name": name, "folder": folder})
+                friend = await operations.perform(ctx.node.admin, call)
             except AdminError:
                 with contextlib.suppress(Refused):  # the first error is the one to report
                     await _detach_others(ctx)
@@ -365,8 +378,8 @@ def _detach_after_copies(ctx: RequestContext, volume: str) -> None:
         while True:
             await asyncio.sleep(IMPORT_POLL_SECONDS)
             async with disks.lock:
-                friends = await operations.call(admin, "ListFriends", {})
-                jobs = [each[kind] for each in friends for kind in ("import", "export")]
+                friends = await operations.perform(admin, ops.ListFriends())
+                jobs = [job for each in friends for job in (each["import"], each["export"])]
                 if not any(job and job["isRunning"] for job in jobs):
                     disks.carried.discard(volume)
                     return await _detach_others(ctx)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from garage_lite.core.text.coded import CodedText
 from garage_lite.core.workers.runtime.job import JobState
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.disks import DiskJob as Report
 
 LOSS_NOTE_NAME: Final = "garage-lite-incomplete-copy"
 """The file in which the command line keeps `DiskJob.lost`, beside metadata that it has copied."""
@@ -82,7 +85,7 @@ class DiskJob:
     """The new paths by the old ones, for moved metadata that is not marked as out of date yet."""
     is_emptying: bool = False
     """Whether the node has been asked to empty the directory."""
-    report: dict[str, Any] | None = None
+    report: Report | None = None
     """The node's latest report of that, from GetDiskJobs."""
     failure: str = ""
     backups: list[str] = field(default_factory=list)
