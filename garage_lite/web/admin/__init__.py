@@ -5,6 +5,7 @@ page and the manual.
     request_log    the log lines of this port and the console's
     operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
+    garage_blanks  removes the empty values that Garage's clients send
     garage_clients accepts the extra fields that Garage's clients send
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document

@@ -81,6 +81,7 @@ COMMON_HEADERS: Final = {
 }
 _CORS: Final = {"Access-Control-Allow-Origin": "*"}
 """As in Garage, pages of any origin may call the API, but they must send the token themselves."""
+_SELECTORS: Final = ("id", "globalAlias", "search")
 _PREFLIGHT: Final = {
     **_CORS,
     "Allow": "OPTIONS,GET,POST",
@@ -343,8 +344,12 @@ def _known_parameters(query: Mapping[str, str], known: tuple[str, ...]) -> dict[
     """Return the query parameters that an operation accepts.
 
     Others are ignored: web pages add cache-busting parameters, and API version 1 used `key?list`.
+    Where there are several ways to name something, Garage's clients send the unused ones empty.
     """
-    return {field: query[field] for field in known if field in query}
+    given = {field: query[field] for field in known if field in query}
+    if "search" in known and any(given.get(field) for field in _SELECTORS):
+        return {field: text for field, text in given.items() if text or field not in _SELECTORS}
+    return given
 
 
 def _legacy_parameters(

@@ -69,7 +69,7 @@ async def retry_block_resync(
 ) -> LocalRetryBlockResyncResponse:
     """Resync blocks now, as if they had never failed."""
     every, named = bool(request.get("all")), request.get("blockHashes") or []
-    if every == bool(named):
+    if (every and named) or not (every or "blockHashes" in request):
         raise Malformed('Either {"all": true} or blockHashes must be provided')
     if len(named) > _RETRIES_MAX:
         raise bad_request(f"At most {_RETRIES_MAX} blocks can be retried at once")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD
 from garage_lite.core.model.objects import Encryption, ObjectVersion, VersionKind, live_versions
 from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_id_of, upload_row
@@ -43,8 +43,8 @@ async def inspect_object(
     bucket = existing_bucket(context, request["bucketId"])
     key = request["key"]
     name = key.encode()
-    if not 0 < len(name) <= KEY_BYTES_MAX:
-        raise bad_request("A key must be 1 to 1024 bytes long.")
+    if not 0 < len(name) <= STORED_KEY_BYTES_MAX:
+        raise bad_request(f"A key must be 1 to {STORED_KEY_BYTES_MAX} bytes long.")
     uploads = await _first_rows(context, upload_row(bucket.id, name, VersionId(b"")))
     shown = [
         _upload_json(upload_id_of(row), Upload.decode(value))

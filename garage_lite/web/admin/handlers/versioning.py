@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
 from garage_lite.core.store.listing.pages import VersionListMarker
@@ -34,7 +34,7 @@ EMPTYING_STEPS_MAX: Final = 40
 EMPTYING_US: Final = 2_000_000
 """A request begins no further step after this time, so that its client can show progress."""
 _POSITION: Final = (
-    rf"\.((?:[0-9a-f]{{2}}){{0,{KEY_BYTES_MAX}}})\.([0-9a-f]{{{2 * TIMESTAMP_BYTES}}})?"
+    rf"\.((?:[0-9a-f]{{2}}){{0,{STORED_KEY_BYTES_MAX}}})\.([0-9a-f]{{{2 * TIMESTAMP_BYTES}}})?"
 )
 
 

@@ -185,7 +185,7 @@ def parse_date_ms(text: str) -> int:
     """Parse a date into milliseconds since the Unix epoch. Raises AdminError unless `text` is a
     date with a time zone."""
     try:
-        when = datetime.fromisoformat(plain(text).upper())
+        when = datetime.fromisoformat(plain(text).upper().replace(" UTC", "Z"))
     except ValueError:
         when = None
     if when is None or when.tzinfo is None:

@@ -1,0 +1,71 @@
+"""Removes the empty values that clients of Garage's Admin API send for what they don't set.
+
+Forms send "" for a cleared field, and Go programs send zero values. Nothing is removed whose
+absence would widen a request: an empty id, scope or lifecycle filter stays an error or keeps its
+meaning. The functions take JSON that is not validated yet. Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final
+
+from garage_lite.core.model.website import DEFAULT_INDEX
+
+
+def without_blanks(operation: str, body: Any) -> Any:
+    clean = _BY_OPERATION.get(operation)
+    return clean(body) if clean and isinstance(body, dict) else body
+
+
+def _without(value: Any, names: Collection[str]) -> Any:
+    if not isinstance(value, dict):
+        return value
+    return {name: each for name, each in value.items() if each != "" or name not in names}
+
+
+def _changed(value: Any, name: str, change: Callable[[dict[str, Any]], Any]) -> Any:
+    """Apply `change` to a member that is an object, or to each object in one that is a list."""
+    member = value.get(name)
+    if isinstance(member, list):
+        member = [change(each) if isinstance(each, dict) else each for each in member]
+    elif isinstance(member, dict):
+        member = change(member)
+    return value if member is None else {**value, name: member}
+
+
+def _website(access: dict[str, Any]) -> Any:
+    if access.get("enabled") and access.get("indexDocument") == "":
+        access = {**access, "indexDocument": DEFAULT_INDEX}
+    access = _without(access, ("indexDocument", "errorDocument"))
+    return _changed(access, "routingRules", lambda rule: _changed(rule, "Redirect", _redirect))
+
+
+def _redirect(redirect: dict[str, Any]) -> Any:
+    blank = ["HostName", "Protocol"]
+    # On its own, an empty replacement removes the prefix or leads to the top of the site.
+    if redirect.get("ReplaceKeyWith"):
+        blank.append("ReplaceKeyPrefixWith")
+    elif redirect.get("ReplaceKeyPrefixWith"):
+        blank.append("ReplaceKeyWith")
+    return _without(redirect, blank)
+
+
+def _role(role: dict[str, Any]) -> Any:
+    if role.get("remove") is True:  # Garage ignores the rest of a role that is removed.
+        return {name: each for name, each in role.items() if name in ("id", "remove")}
+    if isinstance(tags := role.get("tags"), list):
+        return {**role, "tags": [tag for tag in tags if tag != ""]}
+    return role
+
+
+def _alias(body: dict[str, Any]) -> Any:
+    return _without(body, ("globalAlias", "localAlias", "accessKeyId"))
+
+
+_BY_OPERATION: Final[Mapping[str, Callable[[dict[str, Any]], Any]]] = {
+    "AddBucketAlias": _alias,
+    "RemoveBucketAlias": _alias,
+    "UpdateBucket": lambda body: _changed(body, "websiteAccess", _website),
+    "UpdateClusterLayout": lambda body: _changed(body, "roles", _role),
+}
