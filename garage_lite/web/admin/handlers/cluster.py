@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 Disk = Literal["dataPartition", "metadataPartition"]
 
 _NAME_CHARS_MAX: Final = 253
-GARAGE_VERSION: Final = "2.5.0"
+COMPATIBLE_VERSION: Final = "2.5.0"
 """The release of Garage whose Admin API a node serves."""
 _DETAILS: Final = (
     "alarms",
@@ -162,7 +162,7 @@ async def get_status(
 
 def as_garage_version(own: str) -> str:
     """Return a semantic version that passes the checks of Garage's clients, and contains ours."""
-    return f"v{GARAGE_VERSION}+lite.{own.removeprefix('v').replace('+', '.')}"
+    return f"v{COMPATIBLE_VERSION}+lite.{own.removeprefix('v').replace('+', '.')}"
 
 
 async def nodes_json(context: AdminContext) -> dict[NodeId, NodeResp]:
