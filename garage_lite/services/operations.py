@@ -34,6 +34,7 @@ _MODULES: Final = (
     "web.admin.handlers.disks",
     "web.admin.handlers.health",
     "web.admin.handlers.health_reports",
+    "web.admin.handlers.key_uses",
     "web.admin.handlers.layout",
     "web.admin.handlers.losses",
     "web.admin.handlers.network",

@@ -289,6 +289,12 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     for name in ("ListKeys", "ListKeysInfo", "ListBuckets", "ListBucketsInfo"):
         assert await answers.do(name)
     await answers.do("GetKeyInfo", {"id": key, "showSecretKey": "true"})
+    assert await answers.do("GetKeyLastUse", {"id": key}) == {
+        "lastUse": None,
+        "unansweredNodes": [],
+    }
+    lone.context.key_uses.latest[key] = 1_700_000_000_000_000, "-"
+    assert (await answers.do("GetKeyLastUse", {"id": key}))["lastUse"]["address"] is None
     await answers.do("GetBucketInfo", {"search": "photos"})
     for enabled in (True, False):
         await answers.do("SetBucketEncryption", {"bucketId": bucket, "enabled": enabled})

@@ -44,7 +44,7 @@ ON_BUCKETS = {
     "EmptyBucket": {},
     "DeleteBucket": None,
 }
-ON_KEYS = {"GetKeyInfo": None, "UpdateKey": {"name": "x"}, "DeleteKey": None}
+ON_KEYS = {"GetKeyInfo": None, "GetKeyLastUse": None, "UpdateKey": {"name": "x"}, "DeleteKey": None}
 OTHERS = "ListBuckets ListBucketsInfo GetBucketInfo CreateBucket ListKeysInfo CreateKey"
 
 

@@ -218,6 +218,35 @@ UpdateKeyResponse = GetKeyInfoResponse
 """The response of UpdateKey."""
 
 
+class GetKeyLastUseParameters(TypedDict):
+    """The query of GetKeyLastUse."""
+
+    id: str
+    """Access key ID"""
+
+
+class KeyUse(TypedDict):
+    """A request with a valid signature of a key."""
+
+    time: DateTime
+    """When it arrived, by the clock of its node"""
+    address: str | None
+    """The client's IP address, `unix` for a Unix socket, or null if it is unknown"""
+    node: str
+    """ID of the node that received it"""
+
+
+class KeyLastUse(TypedDict):
+    """What the nodes have recorded about the use of a key."""
+
+    lastUse: KeyUse | None
+    """Null if no use is recorded. Earlier releases recorded none, and a node's record is lost with
+    its metadata."""
+    unansweredNodes: list[str]
+    """IDs of the nodes that are down or run an earlier release. The key may have been used later
+    through one of them."""
+
+
 class DeleteKeyParameters(TypedDict):
     """The query of DeleteKey."""
 

@@ -44,6 +44,8 @@ ListKeysInfo: Operation[keys.ListKeysParameters, keys.ListKeysInfoResponse]
 """List access keys with full details"""
 GetKeyInfo: Operation[keys.GetKeyInfoParameters, keys.GetKeyInfoResponse]
 """Get an access key by ID or by search"""
+GetKeyLastUse: Operation[keys.GetKeyLastUseParameters, keys.KeyLastUse]
+"""Garage Lite: get when and from where an access key was last used"""
 CreateKey: Operation[keys.CreateKeyRequest, keys.CreateKeyResponse]
 """Create an access key"""
 ImportKey: Operation[keys.ImportKeyRequest, keys.ImportKeyResponse]

@@ -30,6 +30,7 @@ know how a request arrived.
     versioning        versioning, the space of old versions, and emptying a bucket
     objects           inspection of one object
     access_keys       S3 access keys
+    key_uses          the last use of an access key
     accounts          the accounts of people
     tokens            admin tokens
 """

@@ -15,6 +15,7 @@ import { IdentityPolicy } from "../accounts/identity-policy.js";
 import { keyBucketName } from "../bucket/name.js";
 import { Applications } from "./applications.js";
 import { expiry } from "./expiry.js";
+import { LastUse } from "./last-use.js";
 
 export function Key({ id }) {
   const result = useQuery(() => read("GetKeyInfo", { id, showSecretKey: "true" }), [id]);
@@ -30,6 +31,7 @@ export function Key({ id }) {
     <${QueryResult} result=${result}>${(key) => html`
       <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div>${expiry(key)}</div></header>
       <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyDetails} made=${key} /></section>
+      <${LastUse} id=${id} />
       <${Applications} accessKey=${key} />
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
         ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
