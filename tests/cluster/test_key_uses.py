@@ -1,4 +1,4 @@
-"""Tests that every node of a real cluster tells where a key was last used, and what it can't know."""
+"""Tests that a node of a real cluster tells where a key was last used, and what it can't know."""
 
 from contextlib import closing
 
