@@ -97,6 +97,17 @@ def test_key_info(node: FakeNode, cli: Cli) -> None:
     assert node.last("GetKeyInfo") == {"search": "app", "showSecretKey": False}
 
 
+def test_key_info_says_what_is_known_of_the_last_use(node: FakeNode, cli: Cli) -> None:
+    use = {"lastUse": None, "unansweredNodes": ["b" * 64]}
+    node.answers |= {"GetKeyInfo": key(), "GetKeyLastUse": use}
+    out = cli("key", "info", "app")[1]
+    assert f"Last used:           no use recorded\nUse unknown on:      {'b' * 16} (" in out
+    use["lastUse"] = {"time": "2026-12-01T00:00:00Z", "address": "::1", "node": "a" * 64}
+    out = cli("key", "info", "app")[1]
+    assert f"01:00:00 +01:00\nLast used from:      ::1, through node {'a' * 16}\n" in out
+    assert json.loads(cli("key", "info", "app", "--json")[1]) == key() | use
+
+
 def test_key_info_for_scripts(node: FakeNode, cli: Cli) -> None:
     node.answers["GetKeyInfo"] = lambda asked: key(
         **({"secretAccessKey": "s3cret"} if asked["showSecretKey"] else {})

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
         GetKeyInfoParameters,
         GetKeyInfoResponse,
         ImportKeyRequest,
+        KeyLastUse,
         UpdateKeyRequestBody,
     )
 
@@ -58,7 +59,11 @@ async def info(context: Context, api: Api) -> None:
     elif values["secret_key"]:
         print(_secret(key))
     else:
-        _show_key(context, key)
+        try:
+            use = await api.call(ops.GetKeyLastUse({"id": key["accessKeyId"]}))
+        except UnknownOperation:  # An earlier release records no use.
+            use = None
+        _show_key(context, key, use)
 
 
 async def create(context: Context, api: Api) -> None:
@@ -219,8 +224,18 @@ def _secret(key: GetKeyInfoResponse) -> str:
     return key.get("secretAccessKey") or "(redacted)"
 
 
-def _show_key(context: Context, key: GetKeyInfoResponse) -> None:
-    context.json.show(key)
+def _use_rows(use: KeyLastUse) -> list[Row]:
+    rows: list[Row] = [("Last used:", "no use recorded")]
+    if (last := use["lastUse"]) is not None:
+        source = f"{last['address'] or 'an unknown address'}, through node {short_id(last['node'])}"
+        rows = [("Last used:", format_time(last["time"])), ("Last used from:", source)]
+    if nodes := ", ".join(map(short_id, use["unansweredNodes"])):
+        rows.append(("Use unknown on:", f"{nodes} (not answering, or an earlier version)"))
+    return rows
+
+
+def _show_key(context: Context, key: GetKeyInfoResponse, use: KeyLastUse | None = None) -> None:
+    context.json.show({**key, **(use or {})})
     print("==== ACCESS KEY INFORMATION ====")
     rows: list[Row] = [
         ("Key ID:", key["accessKeyId"]),
@@ -238,6 +253,7 @@ def _show_key(context: Context, key: GetKeyInfoResponse) -> None:
     ]
     rows += [("Account:", key["account"])] if "account" in key else []
     rows += [("Identity policy:", format_bool(True))] if "policy" in key else []
+    rows += [] if use is None else _use_rows(use)
     print_table(rows)
     rows = [(each["bucketName"], each["prefix"]) for each in key.get("identityBuckets", ())]
     print_section("ACCESS BY ACCOUNT OR IDENTITY POLICY", ("Bucket", "Folder"), rows)
