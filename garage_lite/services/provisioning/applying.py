@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.errors import CallerError, InvalidArgument
 from garage_lite.core.model.access.identity_policy import (
@@ -26,20 +26,41 @@ from garage_lite.services.provisioning.declaration import (
     allow,
     minio_policy,
 )
+from garage_lite.web.admin.api import Call, Response, ops
 from garage_lite.web.admin.protocol.fields import parse_date_ms
 
-Call = Callable[[str, Any], Awaitable[Any]]
-"""Calls an admin operation. A refusal is a CallerError. Other errors end the run."""
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.accounts import (
+        AccountInfo,
+        CreateAccountRequest,
+        UpdateAccountRequest,
+    )
+    from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
+    from garage_lite.web.admin.api.buckets import (
+        ListBucketsResponseItem,
+        PublicAccess,
+        UpdateBucketRequestBody,
+    )
+    from garage_lite.web.admin.api.keys import (
+        GetKeyInfoResponse,
+        ImportKeyRequest,
+        UpdateKeyRequestBody,
+    )
+
+    Holder = AccountInfo | GetKeyInfoResponse
+
+Send = Callable[[str, Any], Awaitable[Any]]
+"""Calls an admin operation by name. A refusal is a CallerError. Other errors end the run."""
 
 
 class Applier:
     """One run. A refused entry is added to `problems`, and the others are still applied."""
 
-    def __init__(self, call: Call, source_buckets: Collection[str] | None = None) -> None:
+    def __init__(self, send: Send, source_buckets: Collection[str] | None = None) -> None:
         """With `source_buckets`, the users come from a server that had only those buckets. They are
         then kept out of the other buckets that were here before them."""
-        self._call, self._source_buckets = call, source_buckets
-        self._buckets: dict[str, Any] = {}
+        self._send, self._source_buckets = send, source_buckets
+        self._buckets: dict[str, ListBucketsResponseItem] = {}
         self._key_ids: set[str] = set()
         self.changes: list[str] = []
         self.problems: list[str] = []
@@ -49,10 +70,10 @@ class Applier:
 
     async def run(self, wanted: Declaration) -> None:
         self.problems += wanted.problems
-        buckets = await self._call("ListBuckets", {})
+        buckets = await self._call(ops.ListBuckets({}))
         self._buckets = {name: each for each in buckets for name in each["globalAliases"]}
-        self._key_ids = {each["id"] for each in await self._call("ListKeys", {})}
-        accounts = {folded(each["name"]) for each in await self._call("ListAccounts", {})}
+        self._key_ids = {each["id"] for each in await self._call(ops.ListKeys({}))}
+        accounts = {folded(each["name"]) for each in await self._call(ops.ListAccounts())}
         for bucket in wanted.buckets:
             with self._entry(f"The bucket {bucket.name}"):
                 await self._bucket(bucket)
@@ -72,11 +93,12 @@ class Applier:
         for key_id in sorted(self._key_ids - declared - {key.id for key in wanted.keys}):
             if re.fullmatch("GK[0-9a-f]{24}", key_id):
                 continue  # It was generated here.
-            holder = key = await self._call("GetKeyInfo", {"id": key_id})
+            key = await self._call(ops.GetKeyInfo({"id": key_id}))
             if key["expired"] or key.get("disabled"):
                 continue
+            holder: Holder = key
             if "account" in key:
-                holder = await self._call("GetAccountInfo", {"name": key["account"]})
+                holder = await self._account(key["account"])
             if _is_declared(holder):
                 self.warnings.append(
                     f"The key {key_id} is not in this file, and still works. To end it, run"
@@ -90,59 +112,78 @@ class Applier:
         except CallerError as error:
             self.problems.append(f"{title} could not be set up. {error.message}")
 
-    async def _change(self, what: str, operation: str, parameters: dict[str, Any]) -> Any:
-        result = await self._call(operation, parameters)
+    async def _call(self, call: Call[Response]) -> Response:
+        response: Response = await self._send(call.name, call.request)
+        return response
+
+    async def _account(self, name: str) -> AccountInfo:
+        return await self._call(ops.GetAccountInfo({"name": name}))
+
+    async def _change(self, what: str, call: Call[Any]) -> None:
+        await self._call(call)
         self.changes.append(what)
-        return result
 
     async def _bucket(self, wanted: DeclaredBucket) -> None:
-        name = {"globalAlias": wanted.name}
-        if wanted.name not in self._buckets:
-            await self._change(f"Created the bucket {wanted.name}", "CreateBucket", name)
-        now = await self._call("GetBucketInfo", name)
-        target = {"bucketId": now["id"]}
+        name = wanted.name
+        if name not in self._buckets:
+            await self._change(
+                f"Created the bucket {name}", ops.CreateBucket({"globalAlias": name})
+            )
+        now = await self._call(ops.GetBucketInfo({"globalAlias": name}))
+        bucket_id = now["id"]
 
-        async def put(what: str, operation: str, fields: dict[str, Any]) -> None:
-            await self._change(f"Set the {what} of the bucket {wanted.name}", operation, fields)
+        async def put(what: str, call: Call[Any]) -> None:
+            await self._change(f"Set the {what} of the bucket {name}", call)
+
+        def switch(enabled: bool | None) -> BucketAccessSwitchRequest:
+            return {"bucketId": bucket_id, "enabled": bool(enabled)}
 
         if wanted.versioning not in (None, now.get("versioning") == "Enabled"):
-            await put("versioning", "SetBucketVersioning", target | {"enabled": wanted.versioning})
+            await put("versioning", ops.SetBucketVersioning(switch(wanted.versioning)))
         if wanted.quota not in (None, now["quotas"]["maxSize"]):
             quotas = now["quotas"] | {"maxSize": wanted.quota}
-            await put("quota", "UpdateBucket", {"id": now["id"], "body": {"quotas": quotas}})
-        if wanted.website_cache_seconds not in (None, now.get("websiteCacheSeconds", 0)):
-            body = {"websiteCacheSeconds": wanted.website_cache_seconds}
-            await put("website cache time", "UpdateBucket", {"id": now["id"], "body": body})
-        stored = (await self._call("GetBucketPolicy", target))["policy"]
+            await put("quota", ops.UpdateBucket({"id": bucket_id, "body": {"quotas": quotas}}))
+        seconds = wanted.website_cache_seconds
+        if seconds is not None and seconds != now.get("websiteCacheSeconds", 0):
+            body: UpdateBucketRequestBody = {"websiteCacheSeconds": seconds}
+            await put("website cache time", ops.UpdateBucket({"id": bucket_id, "body": body}))
+        stored = (await self._call(ops.GetBucketPolicy({"bucketId": bucket_id})))["policy"]
         policy = _without_public(stored) if stored and wanted.public is False else wanted.policy
-        if policy not in (None, stored):
-            await put("policy", "SetBucketPolicy", target | {"policy": policy})
-        opened = now.get("publicAccess", {})
-        is_public = "*" in opened.get("read", ()) if wanted.public else any(opened.values())
+        if policy is not None and policy != stored:
+            await put("policy", ops.SetBucketPolicy({"bucketId": bucket_id, "policy": policy}))
+        opened: PublicAccess = now.get("publicAccess") or {"read": [], "list": []}
+        is_public = "*" in opened["read"] if wanted.public else any(opened.values())
         if wanted.public not in (None, is_public):
-            await put("public access", "SetBucketPublic", target | {"enabled": wanted.public})
+            await put("public access", ops.SetBucketPublic(switch(wanted.public)))
         if wanted.object_lock not in (None, "objectLock" in now):
             if not wanted.object_lock:
                 raise InvalidArgument("Object Lock can't be turned off.")
-            await put("Object Lock", "SetBucketObjectLock", target)
+            await put("Object Lock", ops.SetBucketObjectLock({"bucketId": bucket_id}))
 
     async def _user(self, user: DeclaredUser, *, exists: bool) -> None:
-        name, own = {"name": user.account}, user.keys[0]
-        now = await self._call("GetAccountInfo", name) if exists else None
+        name, own = user.account, user.keys[0]
+        now = await self._account(name) if exists else None
         if await self._stored_key(own, user.account) is None and now and _is_in_use(now):
             raise InvalidArgument(f"Another account is named {now['name']}.")
-        fields = name | {
+        fields: UpdateAccountRequest = {
+            "name": name,
             "policy": self._policy(user.policy, user.account, now),
             "disabled": user.disabled,
         }
         title = f"the account {user.account}{' (disabled)' if user.disabled else ''}"
         if now is None:
-            await self._change(f"Created {title}", "CreateAccount", fields | {"invite": False})
+            new: CreateAccountRequest = {
+                "name": name,
+                "policy": fields["policy"],
+                "disabled": user.disabled,
+                "invite": False,
+            }
+            await self._change(f"Created {title}", ops.CreateAccount(new))
         elif now.get("policy") != fields["policy"] or user.disabled not in (
             None,
             now["state"] == "disabled",
         ):
-            await self._change(f"Updated {title}", "UpdateAccount", fields)
+            await self._change(f"Updated {title}", ops.UpdateAccount(fields))
         if now and now["state"] == "disabled" and user.disabled is None:
             self.warnings.append(
                 f"The account {user.account} stays disabled until `garage-lite account enable`."
@@ -151,10 +192,10 @@ class Applier:
             with self._entry(f"The key {key.id}"):
                 await self._key(key, user.account)
 
-    async def _stored_key(self, key: DeclaredKey, account: str | None) -> Any:
+    async def _stored_key(self, key: DeclaredKey, account: str | None) -> GetKeyInfoResponse | None:
         if key.id not in self._key_ids:
             return None
-        now = await self._call("GetKeyInfo", {"id": key.id, "showSecretKey": True})
+        now = await self._call(ops.GetKeyInfo({"id": key.id, "showSecretKey": True}))
         if now.get("account") != account:
             raise InvalidArgument(
                 f"Another key has the id {key.id}. Set its rights with `garage-lite key policy`."
@@ -165,10 +206,16 @@ class Applier:
         now, policy = await self._stored_key(key, account), None
         if key.policy is not None:
             policy = minio_policy(key.policy) if account else self._policy(key.policy, key.id, now)
-        fields = {"policy": policy, "expiration": key.expiration}
         if now is None:
-            fields |= {"accessKeyId": key.id, "secretAccessKey": key.secret, "name": key.name}
-            made = await self._call("ImportKey", fields | {"account": account})
+            new: ImportKeyRequest = {
+                "accessKeyId": key.id,
+                "secretAccessKey": key.secret,
+                "name": key.name,
+                "account": account,
+                "policy": policy,
+                "expiration": key.expiration,
+            }
+            made = await self._call(ops.ImportKey(new))
             details = [f" for {account}"] * bool(account) + [" (expired)"] * made["expired"]
             details += [" (its secret is short)"] * (len(key.secret) < 16)
             self.changes.append(f"Created the key {key.id}{''.join(details)}")
@@ -181,6 +228,7 @@ class Applier:
         # A limit that was set here stays.
         if now["expired"] and now["expiration"] != key.expiration:
             self.warnings.append(f"The key {key.id} stays expired until `garage-lite key set`.")
+        fields: UpdateKeyRequestBody = {"policy": policy, "expiration": key.expiration}
         ends = [parse_date_ms(text) for text in (key.expiration, now["expiration"]) if text]
         if len(ends) == 2 and ends[0] >= ends[1]:
             fields["expiration"] = None
@@ -190,21 +238,21 @@ class Applier:
             fields["policy"] = None
         if any(fields.values()):
             await self._change(
-                f"Updated the key {key.id}", "UpdateKey", {"id": key.id, "body": fields}
+                f"Updated the key {key.id}", ops.UpdateKey({"id": key.id, "body": fields})
             )
 
-    def _policy(self, statements: Statements, name: str, holder: Any) -> str:
+    def _policy(self, statements: Statements, name: str, holder: Holder | None) -> str:
         text, source = minio_policy(statements), self._source_buckets
         if source is None:
             return text
         parsed = parse_identity_policy(text, {USERNAME: name, USER_ID: name})
         allows = [each.statement for each in parsed if not each.statement.deny]
+        created = None if holder is None else holder["created"]
         reached = [
             alias
             for alias, bucket in sorted(self._buckets.items())
             if not any(each in source for each in bucket["globalAliases"])
-            if holder is None
-            or parse_date_ms(bucket["created"]) <= parse_date_ms(holder["created"])
+            if created is None or parse_date_ms(bucket["created"]) <= parse_date_ms(created)
             if for_bucket(allows, [alias])
         ]
         self.withheld.update(reached)
@@ -220,12 +268,12 @@ def _without_public(text: str) -> str:
     return text if kept == given else json.dumps(root | {"Statement": kept})
 
 
-def _is_declared(holder: Any) -> bool:
+def _is_declared(holder: Holder) -> bool:
     """Return whether the policy of an account or a key is from an earlier run."""
     return bool(json.loads(holder.get("policy", "{}")).get("Id") == MINIO_ID)
 
 
-def _is_in_use(account: Any) -> bool:
+def _is_in_use(account: AccountInfo) -> bool:
     """An account that is not in use is what an interrupted run leaves behind."""
     signs = ("administrator", "grants", "createBucket", "keys", "invitationExpires")
     return any(map(account.get, signs)) or account["state"] == "active" or not account["hasPolicy"]
