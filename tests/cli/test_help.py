@@ -8,7 +8,7 @@ import shlex
 import pytest
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-from garage_lite.cli.grammar.contents import SECTIONS
+from garage_lite.cli.shell.contents import SECTIONS
 from garage_lite.cli.shell.parse import HelpRequested, parse
 
 SHOWN = [path for path, command in COMMANDS.items() if not command.hidden]

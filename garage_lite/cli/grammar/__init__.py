@@ -1,14 +1,16 @@
 """The table of commands, with their names, arguments, options and implementing functions.
 
 It includes every command of Garage 2.5. The help text, shell completion and the manual all use
-this table. `arguments` has the shared arguments, and `contents` the sections of the top-level help.
-Each other module has one group of commands and is named after their first word, except for these:
+this table. `arguments` has the shared arguments. Each other module has one group of commands and is
+named after their first word, except for these:
 
     service   `server`, `appliance`, `setup-code`, `reset-admin` and `update`
     node      also `status`, `health`, `events` and `troubles`
     worker    also `stats`
     tools     `convert-db`, `json-api`, `completions` and the hidden commands
     repair    also `offline-repair`, `doctor` and `export`
+
+A new first word also needs an entry in shell/contents.py.
 """
 
 from typing import Final

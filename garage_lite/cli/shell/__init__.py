@@ -5,6 +5,7 @@ commands.
     parse       parses a command line against the table of commands
     minio_line  translates the command line of MinIO's server
     usage       generates the --help text
+    contents    the sections of the top-level help, and the introduction to each group
     run         runs a command and reports its errors
     context     the arguments, configuration and node API that a command receives
     container   the volume and the configuration in the container image

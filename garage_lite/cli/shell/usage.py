@@ -6,8 +6,8 @@ import textwrap
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from garage_lite.cli.grammar.contents import ENTRIES, SECTIONS
 from garage_lite.cli.shell.command import JSON, PROGRAM, Command, Commands, Option
+from garage_lite.cli.shell.contents import ENTRIES, SECTIONS
 
 WIDTH: Final = 80
 NAME_WIDTH_MAX: Final = 28
