@@ -37,7 +37,7 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
 from garage_lite.core.ports import Files
 from garage_lite.node import METALOG, refuse_unfinished_restore
-from garage_lite.web.admin.handlers.durability import file_system_text
+from garage_lite.web.admin.handlers.durability import file_system_json, file_system_text
 
 log = logging.getLogger(__name__)
 
@@ -238,5 +238,5 @@ def warn_of_file_systems(files: Files, config: Config) -> tuple[FileSystemWarnin
     written += key_directories(config.cluster_key_paths)
     warnings = file_system_warnings(files, [config.metadata_dir, *written])
     for warning in warnings:
-        log.warning("%s", file_system_text(warning.as_json()))
+        log.warning("%s", file_system_text(file_system_json(warning)))
     return tuple(warnings)

@@ -18,7 +18,7 @@ from garage_lite.core.health.file_systems import Risk
 from garage_lite.server.volumes import check_directories, file_system_warnings, warn_of_file_systems
 from garage_lite.system import SystemEntropy
 from garage_lite.updates.program import installation_of
-from garage_lite.web.admin.handlers.durability import file_system_text
+from garage_lite.web.admin.handlers.durability import file_system_json, file_system_text
 from tests.sim.harness.files import SimFiles
 
 FILES = LocalFiles()
@@ -176,7 +176,7 @@ def test_unsafe_file_systems(kind, options, name, risk):
     paths = ["/my disk/meta", "/my disk2/data", "/my disk"]
     (warning,) = file_system_warnings(mounted(r"/my\040disk", kind, options), paths)
     assert warning == (("/my disk/meta", "/my disk"), name, risk)
-    assert f"/my disk/meta, /my disk is {name}" in file_system_text(warning.as_json())
+    assert f"/my disk/meta, /my disk is {name}" in file_system_text(file_system_json(warning))
 
 
 @pytest.mark.parametrize("kind", ["ext4", "xfs", "btrfs", "zfs", "f2fs"])
@@ -193,7 +193,9 @@ def test_ext4_warns_only_if_linux_says_that_it_has_no_journal(task, monkeypatch)
             directory, name = os.path.split(f"/sys/{path}")
             files.make_directory(directory)
             replace_whole(files, directory, name, f"{text}\n".encode())
-    texts = [file_system_text(each.as_json()) for each in file_system_warnings(files, ["/disk"])]
+    texts = [
+        file_system_text(file_system_json(each)) for each in file_system_warnings(files, ["/disk"])
+    ]
     assert ["is ext4 without a journal" in text for text in texts] == [True] * (task == "<none>")
 
 

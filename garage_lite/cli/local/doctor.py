@@ -12,7 +12,7 @@ import os
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite import __version__
 from garage_lite.cli.local.stopped_node import while_stopped
@@ -39,7 +39,10 @@ from garage_lite.server.doctor import (
 from garage_lite.server.volumes import file_system_warnings, key_directories, require_access
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.web.admin.handlers.durability import file_system_text
+from garage_lite.web.admin.handlers.durability import file_system_json, file_system_text
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.health import FileSystemWarning
 
 EXIT_OK: Final = 0
 EXIT_DAMAGED: Final = 1
@@ -118,10 +121,10 @@ def _offline_node(context: Context, line: ProgressLine) -> OfflineNode:
     )
 
 
-def _file_system_warnings(node: OfflineNode) -> list[dict[str, object]]:
+def _file_system_warnings(node: OfflineNode) -> list[FileSystemWarning]:
     paths = [node.metadata_dir, *(each.path for each in node.data_dirs if not each.read_only)]
     paths += key_directories(node.key_paths or ())
-    return [warning.as_json() for warning in file_system_warnings(node.files, paths)]
+    return [file_system_json(warning) for warning in file_system_warnings(node.files, paths)]
 
 
 def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:

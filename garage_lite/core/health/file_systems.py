@@ -30,9 +30,6 @@ class FileSystemWarning(NamedTuple):
     file_system: str
     risk: Risk
 
-    def as_json(self) -> dict[str, object]:
-        return {"paths": list(self.paths), "fileSystem": self.file_system, "risk": self.risk.value}
-
 
 _RISKS: Final = {
     # NTFS has a journal, but Linux's drivers do not write to it. fuseblk is ntfs-3g or exfat-fuse.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from garage_lite.core.health import file_systems
 from garage_lite.core.layout.durability import durability
@@ -64,8 +64,8 @@ def file_system_json(warning: file_systems.FileSystemWarning) -> FileSystemWarni
     return {"paths": paths, "fileSystem": warning.file_system, "risk": risk}
 
 
-def file_system_text(warning: Mapping[str, Any]) -> str:
-    """Describe a warning of core/health/file_systems.py, given as JSON."""
+def file_system_text(warning: FileSystemWarning) -> str:
+    """Describe a result of `file_system_json`."""
     paths, name = ", ".join(warning["paths"]), warning["fileSystem"]
     return translate("en", f"file_system.{warning['risk']}", paths=paths, fileSystem=name)
 

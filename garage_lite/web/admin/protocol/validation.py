@@ -199,6 +199,8 @@ def _description(kind: Any, marks: tuple[Any, ...]) -> str:
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Literal:
         return "one of " * (len(arguments) > 1) + ", ".join(f'"{each}"' for each in arguments)
+    if is_typeddict(kind) and (names := sorted(kind.__required_keys__)):
+        return "{" + ", ".join(f'"{name}": ...' for name in names) + "}"
     if origin is list:
         return "a list of strings" if arguments[0] is str else "a list"
     if kind is int:
