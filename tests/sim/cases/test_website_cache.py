@@ -190,6 +190,20 @@ async def test_without_a_lifetime_every_request_is_current(site):
     assert (await site.visit("/a.html")).body == b"4"
 
 
+@pytest.mark.tier("medium")
+@on_site(60)
+async def test_a_cached_variant_is_not_sent_for_a_new_page(site):
+    old, new = (gzip.compress(page, mtime=0) for page in (b"old", b"new"))
+    await site.put("a.html.gz", old)
+    await site.put("a.html", b"old")
+    await site.shows("/a.html", old)
+    await site.put("a.html", b"new", by=site.here)
+    assert (await site.visit("/a.html")).body == b"new"
+    await site.put("a.html.gz", new)
+    await asyncio.sleep(61)
+    assert (await site.visit("/a.html")).body == new
+
+
 @on_site(60)
 async def test_a_new_page_does_not_inherit_the_age_of_its_missing_variants(site):
     for content in (b"old", b"new"):

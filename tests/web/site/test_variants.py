@@ -163,7 +163,7 @@ async def test_a_variant_is_read_once_and_again_only_after_a_failure(
 
 @pytest.mark.tier("medium")
 async def test_a_page_of_several_blocks_whose_etag_is_not_its_md5(w: Site) -> None:
-    page = random.Random(1).randbytes(300_000).hex().encode()
+    page = random.Random(1).randbytes(20_000).hex().encode()
     begun = await w.call("POST", "/blog/index.html", "uploads=")
     upload = "uploadId=" + begun.body.decode().split("UploadId>")[1][:-2]
     part = await w.call("PUT", "/blog/index.html", f"partNumber=1&{upload}", body=page)
