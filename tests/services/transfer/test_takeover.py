@@ -222,6 +222,12 @@ async def test_a_policy_needs_its_public_access_block(lone):
     assert photos(lone).policy.value is None
 
 
+async def test_a_website_with_empty_document_names_is_taken(lone):
+    names = "<ErrorDocument><Key></Key></ErrorDocument><IndexDocument><Suffix/></IndexDocument>"
+    await run(lone, {"website": xml("WebsiteConfiguration", names), "policy": policy(statement())})
+    assert photos(lone).website.value == {"index_document": "index.html", "error_document": None}
+
+
 async def test_a_website_is_taken_only_if_it_is_public_at_the_source(lone):
     assert "serves every object" in await run(lone, {"website": WEBSITE}, server="AmazonS3")
     assert photos(lone).website.value is None

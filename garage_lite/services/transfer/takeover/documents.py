@@ -15,6 +15,7 @@ from garage_lite.core.model import tags
 from garage_lite.core.model.access.settings import AUTHENTICATED_READ, Block, Ownership
 from garage_lite.core.model.cors import CorsDocument
 from garage_lite.core.model.policy import PUBLIC_READ
+from garage_lite.core.model.website import DEFAULT_INDEX
 from garage_lite.core.store.bucket_settings import (
     CORS,
     IGNORE_LEADING_SLASH,
@@ -168,6 +169,12 @@ def _acl(root: Element, notes: Notes) -> str | None:
 def _website(root: Element, notes: Notes) -> Any:
     # Garage writes an empty RoutingRules, and answers with an empty document if there is no site.
     root.children = [child for child in root.children if child.children]
+    # Garage stores the empty names that a cleared form sends.
+    for suffix in (each for index in root.all("IndexDocument") for each in index.all("Suffix")):
+        suffix.text = suffix.text or DEFAULT_INDEX
+    root.children = [
+        each for each in root.children if each.name != "ErrorDocument" or each.value("Key")
+    ]
     return website.read(root) if root.children else None
 
 

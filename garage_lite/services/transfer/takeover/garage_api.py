@@ -15,6 +15,7 @@ import aiohttp
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model.buckets import Permission
+from garage_lite.core.model.website import DEFAULT_INDEX
 from garage_lite.outgoing.client import STALL_SECONDS, new_session
 from garage_lite.outgoing.failures import FAILURES
 from garage_lite.services.transfer.client import errors
@@ -204,7 +205,7 @@ def _bucket_info(info: Any) -> BucketInfo:
     if info["websiteAccess"] is True:
         config = info["websiteConfig"]
         error = config.get("errorDocument")
-        website = _text(config["indexDocument"]), _text(error) if error else None
+        website = _text(config["indexDocument"] or DEFAULT_INDEX), _text(error) if error else None
     max_days = _quota(info.get("maxRetentionDays"))
     cache_seconds = _quota(info.get("websiteCacheSeconds"))
     return BucketInfo(
