@@ -1,5 +1,6 @@
 """Runs the `account` commands, beginning with the manual's examples."""
 
+import json
 import re
 import shlex
 
@@ -33,13 +34,17 @@ def test_the_commands(node, capsys, tmp_path):
     for holder in ("account policy alice", "key policy phone"):
         run(f"{holder} --set {file}")
         assert "${aws:username}" in run(holder)
-        run(f"{holder} --delete")
+        assert "${aws:username}" in json.loads(run(f"{holder} --json"))["policy"]
+        assert json.loads(run(f"{holder} --delete --json"))["policy"] is None
         assert "no identity policy" in run(holder, 1)
     assert "alice is logged out everywhere" in run("account log-out ALICE")
     assert "admin-token" not in run("account disable alice") + run("account deny alice --admin")
     assert re.search(r"alice +member +disabled", run("account list"))
     assert "invited" in run("account enable alice")
     assert "/welcome?code=" in run("account reset alice")
+    assert "?code=" in json.loads(run("account reset alice --json"))["invitation"]["path"]
+    grant = json.loads(run("account allow alice family/a --read --json"))["grants"][-1]
+    assert (grant["bucketName"], grant["folder"], grant["access"]) == ("family", "a/", "read")
     assert "--yes" in run("account delete alice", 1)
     assert "admin-token" not in run("account delete alice --yes")
     assert "No account" in run("account info alice", 1) and "phone" not in run("key list")

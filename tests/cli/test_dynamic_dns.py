@@ -1,9 +1,12 @@
 """Tests dynamic DNS in a real node, through its commands and its Admin API."""
 
+import json
+
 import pytest
 
 from tests.process import NodeProcess
 from tests.services.dynamic_dns.provider import SECRET, SEEN, running_provider
+from tests.waiting import until
 from tests.web.admin.checked_calls import CHECKER, of
 
 
@@ -20,8 +23,11 @@ def test_a_name_reaches_invitations_survives_a_restart_and_raises_an_alert(tmp_p
             check = ("--check-url", f"{provider.url}/check", "--ipv6", "off")
             shown = node.cli("dynamic-dns", "set", "attic.example.org", *account, *check)
             assert "current" in shown and SEEN in shown
+            assert json.loads(node.cli("dynamic-dns", "status", "--json"))["addresses"] == [SEEN]
             node.stop()
             node.start()
+            # The service starts after the S3 listener.
+            until(lambda: node.asked("InviteClusterNode", {})["addressScope"] == "public")
             made = node.asked("InviteClusterNode", {})
             assert made["addresses"][-1].startswith("attic.example.org:")
             assert made["addressScope"] == "public" and len(provider.updates) == 1

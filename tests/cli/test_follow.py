@@ -1,5 +1,7 @@
 """Tests for following a job: Ctrl-C, a node that fails meanwhile, and the --ca-cert file."""
 
+import io
+import json
 import os
 import signal
 
@@ -52,6 +54,28 @@ def test_ctrl_c_leaves_a_restore_running(node, cli):
     assert code == INTERRUPTED
     assert err.endswith("To stop it, run: garage-lite bucket restore-status 'a b' --cancel\n")
     assert "CancelBucketRestore" not in dict(node.asked)
+
+
+def test_a_job_that_fails_still_prints_its_report_as_json(node, cli):
+    tally = {"objects": 0, "bytes": 0, "examples": []}
+    ended = BUCKET_JOB | {"state": "failed", "error": "Full.", "failures": [], "unchanged": 0}
+    ended |= dict.fromkeys(("restored", "deleted", "versions", "deleteMarkers", "uploads"), tally)
+    ended |= {"accessKeyId": None, "writers": []}
+    node.answers |= {"GetBucketInfo": {"id": "b"}, "ListBucketRestores": [ended]}
+    node.answers |= {"RestoreBucket": ended, "PreviewBucketPurge": ended}
+    for words in ("restore", "--to", TIME), ("restore-status",), ("purge-writes", "--after", TIME):
+        code, out, err = cli("bucket", *words, "b", "--json")
+        assert (code, json.loads(out)) == (1, ended) and "Full." in err
+
+
+def test_the_question_for_a_key_stays_out_of_the_json(node, cli, monkeypatch):
+    monkeypatch.setenv("SOURCE_SECRET_ACCESS_KEY", "secret")
+    monkeypatch.setattr("sys.stdin", io.StringIO("typed\n"))
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    node.answers["StartImport"] = IMPORT
+    code, out, err = cli("import", "http://source", "--detach", "--json")
+    assert (code, json.loads(out), err) == (0, IMPORT, "The source's access key ID: ")
+    assert node.last("StartImport")["accessKeyId"] == "typed"
 
 
 def test_ctrl_c_stops_a_purge(node, cli):

@@ -111,6 +111,8 @@ async def test_a_mirror_survives_a_kill_raises_an_alert_and_is_removed(nodes, mo
         await asyncio.to_thread(here.start)
         code, output = await cli(here, "mirror run photos")
         assert code == 0 and re.search(r"Unchanged: +[012]\n", output), output
+        code, output = await cli(here, "mirror run photos --json")
+        assert code == 0 and json.loads(output)["lastRun"]["counts"]["unchanged"] == 2
         assert await contents(remote, "copy") == await contents(local, "photos")
         assert [each async for each in remote.list_uploads("copy")] == []
         assert 'garage_lite_mirror_behind{mirror="photos"} 0' in await fetch(here, "/metrics")
@@ -130,6 +132,8 @@ async def test_a_mirror_survives_a_kill_raises_an_alert_and_is_removed(nodes, mo
         assert code == 1 and "behind" in output and "denies access" in output
 
         assert (await cli(here, "mirror set photos --pause --bandwidth 1.5MB"))[0] == 0
+        code, output = await cli(here, "mirror status photos --json")
+        assert code == 0 and json.JSONDecoder().raw_decode(output)[0]["bandwidth"] == "1500K"
         code, output = await cli(here, "mirror status photos")
         assert code == 0 and "paused" in output and "1500K" in output
         shown += output + json.dumps(await admin(here, "UpdateMirror", {"name": "photos"}))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -57,6 +58,13 @@ def test_create_quietly_with_all_options(node: FakeNode, cli: Cli) -> None:
     assert asked.pop("expiration").endswith("+00:00") and asked == {
         "scope": ["ListKeys", "Metrics"]
     }
+
+
+def test_create_has_one_output_format(node: FakeNode, cli: Cli) -> None:
+    node.answers["CreateAdminToken"] = token(secretToken=SECRET)
+    assert cli("admin-token", "create", "-q", "--json")[:2] == (1, "")
+    assert not node.asked
+    assert json.loads(cli("admin-token", "create", "--json")[1]) == token(secretToken=SECRET)
 
 
 def test_list(node: FakeNode, cli: Cli) -> None:

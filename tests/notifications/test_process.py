@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 
 import boto3
 import pytest
@@ -47,6 +48,8 @@ def test_acknowledged_events_survive_a_kill(tmp_path, capsys):
         run("notification add-rule photos thumbs --event created --prefix raw/ --id new")
         assert "s3:ObjectCreated:*" in run("notification rules photos")
         assert "photos" in run("notification targets")
+        assert json.loads(run("notification rules photos --json"))[0]["prefix"] == "raw/"
+        assert json.loads(run("notification targets --json"))[0]["buckets"] == ["photos"]
         hook.status = 503
         assert "503" in run("notification test-target thumbs", 1)
         client.put_object(Bucket="photos", Key="raw/a.jpg", Body=b"a")

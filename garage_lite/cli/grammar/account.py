@@ -19,8 +19,15 @@ _RIGHTS: Final = (
 )
 
 COMMANDS: Final = (
-    command("account list", "List accounts", run="remote.account:list_accounts"),
-    command("account info", "Show an account's details", _NAME, run="remote.account:info"),
+    command("account list", "List accounts", shows=True, run="remote.account:list_accounts"),
+    command(
+        "account info",
+        "Show an account's details",
+        _NAME,
+        shows=True,
+        examples=("alice",),
+        run="remote.account:info",
+    ),
     command(
         "account create",
         "Create an account, and print the link that sets its password",
@@ -29,6 +36,8 @@ COMMANDS: Final = (
         _QUOTA,
         value_option("--space", "BUCKET", "Create its private bucket, with --quota as the limit"),
         KEEP_VERSIONS,
+        shows=True,
+        examples=("alice --space alice-files --quota 200GB", "bob --admin"),
         run="remote.account:create",
     ),
     command(
@@ -37,20 +46,33 @@ COMMANDS: Final = (
         *_RIGHTS,
         _QUOTA,
         KEEP_VERSIONS,
+        shows=True,
+        examples=("alice photos/holidays --read", "alice --create-bucket --quota 50GB"),
         run="remote.account:allow",
     ),
-    command("account deny", "Take rights from an account", *_RIGHTS, run="remote.account:deny"),
+    command(
+        "account deny",
+        "Take rights from an account",
+        *_RIGHTS,
+        shows=True,
+        examples=("alice photos --write",),
+        run="remote.account:deny",
+    ),
     command(
         "account policy",
         "Show, set or delete an account's identity policy",
         _NAME,
         *POLICY_CHANGE,
+        shows=True,
+        examples=("alice --set policy.json",),
         run="remote.account:policy",
     ),
     command(
         "account reset",
         "Remove an account's password and second factor, and print a new link",
         _NAME,
+        shows=True,
+        examples=("alice",),
         run="remote.account:reset",
     ),
     command(
@@ -63,14 +85,22 @@ COMMANDS: Final = (
         "account disable",
         "End an account's logins, and stop its keys and share links",
         _NAME,
+        shows=True,
         run="remote.account:disable",
     ),
-    command("account enable", "Enable a disabled account", _NAME, run="remote.account:enable"),
+    command(
+        "account enable",
+        "Enable a disabled account",
+        _NAME,
+        shows=True,
+        run="remote.account:enable",
+    ),
     command(
         "account delete",
         "Delete an account with its keys and share links",
         _NAME,
         YES,
+        examples=("alice --yes",),
         run="remote.account:delete",
     ),
 )

@@ -9,8 +9,20 @@ _TOKEN: Final = Positional("TOKEN", "Token: id, name or unique prefix", kind="to
 _SCOPE: Final = value_option("--scope", "NAMES", "Allowed API endpoints, separated by commas, or *")
 
 COMMANDS: Final = (
-    command("admin-token list", "List Admin API tokens", run="remote.admin_token:list_tokens"),
-    command("admin-token info", "Show a token", _TOKEN, run="remote.admin_token:info"),
+    command(
+        "admin-token list",
+        "List Admin API tokens",
+        shows=True,
+        run="remote.admin_token:list_tokens",
+    ),
+    command(
+        "admin-token info",
+        "Show a token",
+        _TOKEN,
+        shows=True,
+        examples=("monitoring",),
+        run="remote.admin_token:info",
+    ),
     command(
         "admin-token create",
         "Create a token",
@@ -18,6 +30,8 @@ COMMANDS: Final = (
         EXPIRES_IN,
         _SCOPE,
         flag("--quiet", "Print only the token", "-q"),
+        shows=True,
+        examples=("monitoring --scope GetClusterHealth,Metrics --expires-in 365d",),
         run="remote.admin_token:create",
     ),
     command(
@@ -25,6 +39,7 @@ COMMANDS: Final = (
         "Rename a token",
         _TOKEN,
         Positional("NEW-NAME", "New name of the token"),
+        shows=True,
         run="remote.admin_token:rename",
     ),
     command(
@@ -34,6 +49,8 @@ COMMANDS: Final = (
         EXPIRES_IN,
         NEVER_EXPIRES,
         value_option("--scope", "NAMES", "Allowed endpoints, or +NAMES to add, -NAMES to remove"),
+        shows=True,
+        examples=("monitoring --scope +GetClusterStatus",),
         run="remote.admin_token:set_token",
     ),
     command("admin-token delete", "Delete a token", _TOKEN, YES, run="remote.admin_token:delete"),
@@ -41,6 +58,7 @@ COMMANDS: Final = (
         "admin-token delete-expired",
         "Delete expired tokens",
         YES,
+        shows=True,
         run="remote.admin_token:delete_expired",
     ),
 )

@@ -38,6 +38,7 @@ COMMANDS: Final = (
         _KEY,
         *POLICY_CHANGE,
         examples=("laptop --set policy.json",),
+        shows=True,
         run="remote.account:key_policy",
     ),
     command(

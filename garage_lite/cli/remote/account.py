@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.access import printable_policy, read_policy
 from garage_lite.cli.remote.key import find_key
@@ -12,6 +12,18 @@ from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import Row, format_bool, format_time, print_section, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_size
+from garage_lite.web.admin.api import ops
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.accounts import (
+        AccountGrant,
+        AccountInfo,
+        AllowBucketAccountRequest,
+        CreateAccountRequest,
+        PrivateSpace,
+        UpdateAccountRequest,
+    )
+    from garage_lite.web.admin.api.keys import IdentityPolicy
 
 _LEVELS: Final = ("read", "write", "owner")
 _REVIEW: Final = (
@@ -22,7 +34,9 @@ _REVIEW: Final = (
 
 async def list_accounts(context: Context, api: Api) -> None:
     rows: list[Row] = [("Name", "Role", "State", "Second factor", "Access")]
-    for each in await api.call_by_name("ListAccounts"):
+    accounts = await api.call(ops.ListAccounts())
+    context.json.show(accounts)
+    for each in accounts:
         places = [*map(_place, each["grants"]), *["(policy)"] * each["hasPolicy"]]
         access = "(everything)" if each["administrator"] else ", ".join(places)
         rows.append(
@@ -32,26 +46,33 @@ async def list_accounts(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    _print(await _call(context, api, "GetAccountInfo"))
+    _show(context, await _find(context, api))
 
 
 async def create(context: Context, api: Api) -> None:
-    fields = {"administrator": context.values["admin"], **_quota(context)}
-    if (alias := context.values["space"]) is not None:
-        fields |= {"createBucket": False, "space": {"globalAlias": alias, **_keeping(context)}}
-    elif _keeping(context):
+    values = context.values
+    request: CreateAccountRequest = {"name": values["name"], "administrator": values["admin"]}
+    _read_quota(context, request)
+    if values["space"] is not None:
+        space: PrivateSpace = {"globalAlias": values["space"]}
+        if values["keep_versions"]:
+            space["permanentDelete"] = False
+        request["createBucket"], request["space"] = False, space
+    elif values["keep_versions"]:
         raise CommandFailed("--keep-versions needs --space.")
-    _print(await _call(context, api, "CreateAccount", **fields))
+    _show(context, await api.call(ops.CreateAccount(request)))
 
 
 async def allow(context: Context, api: Api) -> None:
-    values, settings = context.values, _quota(context)
+    values = context.values
+    settings: UpdateAccountRequest = {"name": values["name"]}
+    _read_quota(context, settings)
     if values["create_bucket"]:
         settings["createBucket"] = True
     levels = [level for level in _LEVELS if values[level]]
     if values["path"] is not None and not levels:
         raise CommandFailed("Give --read, --write or --owner.")
-    if _keeping(context) and not values["write"]:
+    if values["keep_versions"] and not values["write"]:
         raise CommandFailed("--keep-versions needs --write.")
     account = await _change(context, api, settings, levels[-1:], enabled=True)
     for grant in account["grants"] if levels else ():
@@ -63,8 +84,8 @@ async def allow(context: Context, api: Api) -> None:
             )
 
 
-def _overrides(wider: dict[str, Any], grant: dict[str, Any]) -> bool:
-    def rank(each: dict[str, Any]) -> tuple[int, bool]:
+def _overrides(wider: AccountGrant, grant: AccountGrant) -> bool:
+    def rank(each: AccountGrant) -> tuple[int, bool]:
         return _LEVELS.index(each["access"]), each.get("permanentDelete", True)
 
     is_inside = grant["bucketId"] == wider["bucketId"] and grant["folder"].startswith(
@@ -74,9 +95,11 @@ def _overrides(wider: dict[str, Any], grant: dict[str, Any]) -> bool:
 
 
 async def deny(context: Context, api: Api) -> None:
-    settings = {"createBucket": False} if context.values["create_bucket"] else {}
+    settings: UpdateAccountRequest = {"name": context.values["name"]}
+    if context.values["create_bucket"]:
+        settings["createBucket"] = False
     levels = [level for level in _LEVELS if context.values[level]]
-    before = await _call(context, api, "GetAccountInfo") if context.values["admin"] else None
+    before = await _find(context, api) if context.values["admin"] else None
     account = await _change(context, api, settings, levels[:1], enabled=False)
     if before is not None:
         _remind(before)
@@ -87,85 +110,103 @@ async def deny(context: Context, api: Api) -> None:
 
 
 async def _change(
-    context: Context, api: Api, settings: dict[str, Any], level: list[str], *, enabled: bool
-) -> Any:
-    path = context.values["path"]
-    if [path is not None, bool(settings), context.values["admin"]].count(True) != 1:
+    context: Context, api: Api, settings: UpdateAccountRequest, level: list[str], *, enabled: bool
+) -> AccountInfo:
+    path, has_settings = context.values["path"], "createBucket" in settings
+    if [path is not None, has_settings, context.values["admin"]].count(True) != 1:
         raise CommandFailed("Give one of these: BUCKET[/FOLDER], --create-bucket or --admin.")
     if path is not None:
         name, _, folder = path.removeprefix("s3://").lstrip("/").partition("/")
-        fields = {"bucketId": (await api.untyped_find_bucket(name))["id"], "folder": folder}
-        fields |= _keeping(context)
-        operation = "AllowBucketAccount" if enabled else "DenyBucketAccount"
-        account = await _call(context, api, operation, access=next(iter(level), None), **fields)
+        grant: AllowBucketAccountRequest = {
+            "name": settings["name"],
+            "access": next(iter(level), None),
+            "bucketId": (await api.find_bucket(name))["id"],
+            "folder": folder,
+        }
+        if context.values.get("keep_versions"):
+            grant["permanentDelete"] = False
+        call = ops.AllowBucketAccount(grant) if enabled else ops.DenyBucketAccount(grant)
     elif level:
         raise CommandFailed(f"--{level[0]} needs BUCKET or BUCKET/FOLDER.")
-    elif settings:
-        account = await _call(context, api, "UpdateAccount", **settings)
+    elif has_settings:
+        call = ops.UpdateAccount(settings)
     else:
-        account = await _call(context, api, "SetAccountAdministrator", enabled=enabled)
-    _print(account)
+        call = ops.SetAccountAdministrator({"name": settings["name"], "enabled": enabled})
+    account = await api.call(call)
+    _show(context, account)
     return account
 
 
 async def reset(context: Context, api: Api) -> None:
-    _print(await _call(context, api, "ResetAccount"))
+    _show(context, await api.call(ops.ResetAccount({"name": context.values["name"]})))
 
 
 async def log_out(context: Context, api: Api) -> None:
-    name = printable((await _call(context, api, "EndAccountLogins"))["name"])
+    account = await api.call(ops.EndAccountLogins({"name": context.values["name"]}))
+    name = printable(account["name"])
     print(f"{name} is logged out everywhere. The password, keys and share links still work.")
 
 
 async def disable(context: Context, api: Api) -> None:
-    account = await _call(context, api, "UpdateAccount", disabled=True)
-    _print(account)
+    account = await api.call(ops.UpdateAccount({"name": context.values["name"], "disabled": True}))
+    _show(context, account)
     _remind(account)
 
 
 async def enable(context: Context, api: Api) -> None:
-    _print(await _call(context, api, "UpdateAccount", disabled=False))
+    _show(
+        context,
+        await api.call(ops.UpdateAccount({"name": context.values["name"], "disabled": False})),
+    )
 
 
 async def delete(context: Context, api: Api) -> None:
-    account = await _call(context, api, "GetAccountInfo")
+    account = await _find(context, api)
     name = printable(account["name"])
     context.require_yes(f"This deletes {name} with its keys and share links. Add --yes to go on.")
-    await _call(context, api, "DeleteAccount")
+    await api.call(ops.DeleteAccount({"name": context.values["name"]}))
     print(f"The account {name} is deleted. Its buckets and files stay.")
     _remind(account)
 
 
-def _remind(account: dict[str, Any]) -> None:
+def _remind(account: AccountInfo) -> None:
     if account["administrator"]:
         print(_REVIEW, file=sys.stderr)
 
 
 async def policy(context: Context, api: Api) -> None:
-    change = _policy_change(context)
-    found = await _call(context, api, "UpdateAccount" if change else "GetAccountInfo", **change)
-    _print_policy(found, is_changed=bool(change))
+    if (text := _new_policy(context)) is None:
+        account = await _find(context, api)
+    else:
+        account = await api.call(
+            ops.UpdateAccount({"name": context.values["name"], "policy": text})
+        )
+    _show_policy(context, account, is_changed=text is not None)
 
 
 async def key_policy(context: Context, api: Api) -> None:
-    change, key = _policy_change(context), await find_key(api, context.values["key"])
-    if change:
-        key = await api.call_by_name("UpdateKey", {"id": key["accessKeyId"], "body": change})
-    _print_policy(dict(key), is_changed=bool(change))
+    text, key = _new_policy(context), await find_key(api, context.values["key"])
+    if text is not None:
+        key = await api.call(ops.UpdateKey({"id": key["accessKeyId"], "body": {"policy": text}}))
+    _show_policy(context, key, is_changed=text is not None)
 
 
-def _policy_change(context: Context) -> dict[str, str]:
+def _new_policy(context: Context) -> str | None:
+    """Return the policy to set, the empty text to remove it, or None to leave it."""
     path, deletes = context.values["set"], context.values["delete"]
     if path is None:
-        return {"policy": ""} if deletes else {}
+        return "" if deletes else None
     if deletes:
         raise CommandFailed("--set and --delete cannot be combined")
     if not (text := read_policy(path)).strip():
         raise CommandFailed("The policy is empty. To remove it, use --delete.")
-    return {"policy": text}
+    return text
 
 
-def _print_policy(holder: dict[str, Any], *, is_changed: bool) -> None:
+def _show_policy(context: Context, holder: IdentityPolicy, *, is_changed: bool) -> None:
+    context.json.show(
+        {"policy": holder.get("policy"), "unusedActions": holder.get("unusedActions", [])}
+    )
     if is_changed:
         print(f"The identity policy is {'set' if 'policy' in holder else 'removed'}.")
     elif "policy" in holder:
@@ -176,43 +217,41 @@ def _print_policy(holder: dict[str, Any], *, is_changed: bool) -> None:
         print(f"Warning: these actions have no effect here: {unused}", file=sys.stderr)
 
 
-async def _call(context: Context, api: Api, operation: str, **fields: Any) -> Any:
-    return await api.call_by_name(operation, {"name": context.values["name"], **fields})
+async def _find(context: Context, api: Api) -> AccountInfo:
+    return await api.call(ops.GetAccountInfo({"name": context.values["name"]}))
 
 
-def _keeping(context: Context) -> dict[str, Any]:
-    return {"permanentDelete": False} if context.values.get("keep_versions") else {}
-
-
-def _grant_row(grant: dict[str, Any]) -> Row:
+def _grant_row(grant: AccountGrant) -> Row:
     note = "" if grant.get("permanentDelete", True) else "  (keeps versions)"
     return grant["access"], _place(grant) + note
 
 
-def _quota(context: Context) -> dict[str, Any]:
+def _read_quota(context: Context, request: UpdateAccountRequest) -> None:
+    """Add the fields for --quota, if the option was given."""
     if (text := context.values["quota"]) is None:
-        return {}
+        return
     size = parsed(parse_size, text, "Invalid --quota: ")
     if text.strip().isdigit() and 0 < size < 10_000:
         print(
             f"Warning: the quota is {size} bytes. For gigabytes, write {size}GB.", file=sys.stderr
         )
-    return {"createBucket": True, "quota": size}
+    request["createBucket"], request["quota"] = True, size
 
 
-def _role(account: dict[str, Any]) -> str:
+def _role(account: AccountInfo) -> str:
     return "administrator" if account["administrator"] else "member"
 
 
-def _state(account: dict[str, Any]) -> str:
-    return str(account["state"]).replace("noPassword", "no password")
+def _state(account: AccountInfo) -> str:
+    return account["state"].replace("noPassword", "no password")
 
 
-def _place(grant: dict[str, Any]) -> str:
+def _place(grant: AccountGrant) -> str:
     return f"{grant['bucketName']}/{grant['folder']}".rstrip("/")
 
 
-def _print(account: dict[str, Any]) -> None:
+def _show(context: Context, account: AccountInfo) -> None:
+    context.json.show(account)
     print("==== ACCOUNT INFORMATION ====")
     rows: list[Row] = [
         ("Name:", account["name"]),

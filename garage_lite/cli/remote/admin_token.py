@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from garage_lite.cli.remote.key import add_changed_expiry, add_expiry, delete_all_expired
-from garage_lite.cli.shell.context import Api, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.web.admin.api import ops
 
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.tokens import (
+        GetAdminTokenInfoResponse,
+        UpdateAdminTokenRequestBody,
+    )
+
 
 async def list_tokens(context: Context, api: Api) -> None:
-    tokens = await api.call_by_name("ListAdminTokens")
+    tokens = await api.call(ops.ListAdminTokens())
+    tokens.sort(key=lambda token: token["created"] or "")
+    context.json.show(tokens)
     rows: list[Row] = [("ID", "Created", "Name", "Expiration", "Scope")]
-    for token in sorted(tokens, key=lambda token: token["created"] or ""):
+    for token in tokens:
         expired = token["expired"]
         rows.append(
             (
@@ -29,36 +37,38 @@ async def list_tokens(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    _print_token(await _find(context, api))
+    _show_token(context, await _find(context, api))
 
 
 async def create(context: Context, api: Api) -> None:
-    body: Any = {}
+    if context.values["quiet"] and context.json.is_wanted:
+        raise CommandFailed("Give either --quiet or --json.")
+    body: UpdateAdminTokenRequestBody = {}
     add_expiry(context, body)
     if context.values["name"] is not None:
         body["name"] = context.values["name"]
     if context.values["scope"] is not None:
         body["scope"] = _names(context.values["scope"])
-    token = await api.call_by_name("CreateAdminToken", body)
+    token = await api.call(ops.CreateAdminToken(body))
     if context.values["quiet"]:
         print(token["secretToken"])
         return
     print("This is your secret bearer token, it will not be shown again by Garage:")
     print(f"\n  {token['secretToken']}\n")
-    _print_token(token)
+    _show_token(context, token)
 
 
 async def rename(context: Context, api: Api) -> None:
-    await _update(api, await _find(context, api), {"name": context.values["new_name"]})
+    await _update(context, api, await _find(context, api), {"name": context.values["new_name"]})
 
 
 async def set_token(context: Context, api: Api) -> None:
     token = await _find(context, api)
-    body: Any = {}
+    body: UpdateAdminTokenRequestBody = {}
     add_changed_expiry(context, body)
     if context.values["scope"] is not None:
         body["scope"] = changed_scope(token["scope"], context.values["scope"])
-    await _update(api, token, body)
+    await _update(context, api, token, body)
 
 
 async def delete(context: Context, api: Api) -> None:
@@ -66,16 +76,16 @@ async def delete(context: Context, api: Api) -> None:
     context.require_yes(
         f"Add the --yes flag to delete API token `{printable(token['name'])}` ({token['id']})"
     )
-    await api.call_by_name("DeleteAdminToken", {"id": token["id"]})
+    await api.call(ops.DeleteAdminToken({"id": _id(token)}))
     print("Admin API token has been deleted.")
 
 
 async def delete_expired(context: Context, api: Api) -> None:
-    tokens = await api.call_by_name("ListAdminTokens")
+    tokens = await api.call(ops.ListAdminTokens())
     await delete_all_expired(
         context,
         api,
-        [{"id": each["id"], "name": each["name"]} for each in tokens if each["expired"]],
+        [{"id": _id(each), "name": each["name"]} for each in tokens if each["expired"]],
         ops.DeleteExpiredAdminTokens,
         lambda token_id: ops.DeleteAdminToken({"id": token_id}),
         ("token", "admin API tokens"),
@@ -97,22 +107,27 @@ def _names(text: str) -> list[str]:
     return [name.strip() for name in text.split(",")]
 
 
-async def _find(context: Context, api: Api) -> dict[str, Any]:
+async def _find(context: Context, api: Api) -> GetAdminTokenInfoResponse:
     """Look up a token by id, name or prefix."""
-    token: dict[str, Any] = await api.call_by_name(
-        "GetAdminTokenInfo", {"search": context.values["token"]}
-    )
-    return token
+    return await api.call(ops.GetAdminTokenInfo({"search": context.values["token"]}))
 
 
-async def _update(api: Api, token: dict[str, Any], body: dict[str, Any]) -> None:
-    _print_token(await api.call_by_name("UpdateAdminToken", {"id": token["id"], "body": body}))
+def _id(token: GetAdminTokenInfoResponse) -> str:
+    """Only a token from the configuration has no id, and that one is never found or expired."""
+    return token["id"] or ""
 
 
-def _print_token(token: dict[str, Any]) -> None:
+async def _update(
+    context: Context, api: Api, token: GetAdminTokenInfoResponse, body: UpdateAdminTokenRequestBody
+) -> None:
+    _show_token(context, await api.call(ops.UpdateAdminToken({"id": _id(token), "body": body})))
+
+
+def _show_token(context: Context, token: GetAdminTokenInfoResponse) -> None:
+    context.json.show(token)
     print("==== ADMINISTRATION TOKEN INFORMATION ====")
     rows: list[Row] = [
-        ("Token ID:", token["id"]),
+        ("Token ID:", _id(token)),
         ("Token name:", token["name"]),
         ("Created:", format_time(token["created"])),
         ("Validity:", "EXPIRED" if token["expired"] else "valid"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 from garage_lite.cli.shell.context import Api, CommandFailed
 from garage_lite.cli.shell.inputs import read_file
@@ -14,7 +14,7 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.provisioning.applying import Applier
 from garage_lite.services.provisioning.declaration import Declaration
 from garage_lite.services.provisioning.minio_archive import ARCHIVE_BYTES_MAX, read_archive
-from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.api import Call, Response, ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import ListImportSourceBucketsRequest, StartImportRequest
@@ -86,9 +86,9 @@ async def import_users(api: Api, path: str, request: StartImportRequest) -> Impo
     }
 
 
-async def _call(api: Api, operation: str, parameters: Any) -> Any:
+async def _call(api: Api, call: Call[Response]) -> Response:
     try:
-        return await api.call_by_name(operation, parameters)
+        return await api.call(call)
     except CommandFailed as error:
         if isinstance(cause := error.__cause__, PeerFailed) and cause.status in (400, 409):
             raise InvalidArgument(cause.message) from error

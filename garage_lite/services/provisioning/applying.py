@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from garage_lite.core.errors import CallerError, InvalidArgument
 from garage_lite.core.model.access.identity_policy import (
@@ -49,17 +49,19 @@ if TYPE_CHECKING:
 
     Holder = AccountInfo | GetKeyInfoResponse
 
-Send = Callable[[str, Any], Awaitable[Any]]
-"""Calls an admin operation by name. A refusal is a CallerError. Other errors end the run."""
+
+class Caller(Protocol):
+    async def __call__(self, call: Call[Response], /) -> Response:
+        """Call an admin operation. A refusal is a CallerError. Other errors end the run."""
 
 
 class Applier:
     """One run. A refused entry is added to `problems`, and the others are still applied."""
 
-    def __init__(self, send: Send, source_buckets: Collection[str] | None = None) -> None:
+    def __init__(self, call: Caller, source_buckets: Collection[str] | None = None) -> None:
         """With `source_buckets`, the users come from a server that had only those buckets. They are
         then kept out of the other buckets that were here before them."""
-        self._send, self._source_buckets = send, source_buckets
+        self._call, self._source_buckets = call, source_buckets
         self._buckets: dict[str, ListBucketsResponseItem] = {}
         self._key_ids: set[str] = set()
         self.changes: list[str] = []
@@ -111,10 +113,6 @@ class Applier:
             yield
         except CallerError as error:
             self.problems.append(f"{title} could not be set up. {error.message}")
-
-    async def _call(self, call: Call[Response]) -> Response:
-        response: Response = await self._send(call.name, call.request)
-        return response
 
     async def _account(self, name: str) -> AccountInfo:
         return await self._call(ops.GetAccountInfo({"name": name}))

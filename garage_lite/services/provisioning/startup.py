@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import in_background
@@ -16,6 +16,7 @@ from garage_lite.services.provisioning.applying import Applier
 from garage_lite.services.provisioning.declaration import Declaration
 from garage_lite.services.provisioning.toml_file import read_declaration
 from garage_lite.system import environment
+from garage_lite.web.admin.api import Call, Response
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError
@@ -76,10 +77,11 @@ async def _apply(admin: AdminContext, wanted: Declaration) -> str | None:
     return None
 
 
-async def _call(admin: AdminContext, operation: str, parameters: Any) -> Any:
+async def _call(admin: AdminContext, prepared: Call[Response]) -> Response:
     try:
-        return await call(admin, operation, parameters)
+        response: Response = await call(admin, prepared.name, prepared.request)
     except AdminError as error:
         if error.status >= 500 or error.code in ("OperationAborted", "BucketAlreadyExists"):
             raise
         raise InvalidArgument(error.message) from error
+    return response

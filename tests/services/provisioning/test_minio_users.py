@@ -1,5 +1,7 @@
 """Tests `import --users` with a real archive, against the responses of the MinIO that wrote it."""
 
+import json
+
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
@@ -37,9 +39,9 @@ def nodes(tmp_path_factory, monkeypatch):
             each.kill()
 
 
-def run_import(source, node, parts):
+def run_import(source, node, parts, *options):
     (file := node.directory / "iam.zip").write_bytes(archive(parts))
-    return node.cli("import", source.endpoint, "--users", str(file), timeout=120)
+    return node.cli("import", source.endpoint, "--users", str(file), *options, timeout=120)
 
 
 @pytest.mark.tier("slow")
@@ -58,6 +60,8 @@ def test_each_user_can_do_what_it_could_in_minio(nodes):
     node.asked("UpdateAccount", {"name": "bob", "disabled": True})
     parts = iam_parts()
     assert "Nothing was changed" in run_import(source, node, parts)
+    report = json.loads(run_import(source, node, parts, "--json"))
+    assert report["complete"] and report["users"]["changes"] == report["users"]["problems"] == []
     del parts["users"]["erin"]
     denial = {"Effect": "Deny", "Action": ["s3:GetObjectVersion"], "Resource": ["arn:aws:s3:::*"]}
     parts["svcaccts"]["root-reader"]["sessionPolicy"]["Statement"].append(denial)

@@ -3,6 +3,7 @@
 from typing import NotRequired, TypedDict
 
 from garage_lite.web.admin.api.buckets import NamedKey
+from garage_lite.web.admin.api.common import Count
 
 
 class AccountGrant(TypedDict):
@@ -88,27 +89,6 @@ class PrivateSpace(TypedDict):
     4."""
 
 
-class CreateAccountRequest(TypedDict):
-    """The request body of CreateAccount."""
-
-    name: str
-    """The account's name, in any letter case."""
-    administrator: NotRequired[bool | None]
-    """Needs a token with full access."""
-    disabled: NotRequired[bool | None]
-    """Stops its logins, keys and share links."""
-    createBucket: NotRequired[bool | None]
-    """Lets it create buckets. Needs a quota."""
-    quota: NotRequired[int | None]
-    """Total bytes of the buckets that it creates."""
-    policy: NotRequired[str | None]
-    """Garage Lite: the identity policy as JSON text. The empty text removes it."""
-    invite: NotRequired[bool | None]
-    """False creates no link, for an account that only has keys."""
-    space: NotRequired[PrivateSpace | None]
-    """Also create a private space. Needs `quota` and the scope CreateBucket."""
-
-
 class UpdateAccountRequest(TypedDict):
     """The request body of UpdateAccount."""
 
@@ -118,10 +98,21 @@ class UpdateAccountRequest(TypedDict):
     """Stops its logins, keys and share links."""
     createBucket: NotRequired[bool | None]
     """Lets it create buckets. Needs a quota."""
-    quota: NotRequired[int | None]
+    quota: NotRequired[Count | None]
     """Total bytes of the buckets that it creates."""
     policy: NotRequired[str | None]
     """Garage Lite: the identity policy as JSON text. The empty text removes it."""
+
+
+class CreateAccountRequest(UpdateAccountRequest):
+    """The request body of CreateAccount."""
+
+    administrator: NotRequired[bool | None]
+    """Needs a token with full access."""
+    invite: NotRequired[bool | None]
+    """False creates no link, for an account that only has keys."""
+    space: NotRequired[PrivateSpace | None]
+    """Also create a private space. Needs `quota` and the scope CreateBucket."""
 
 
 class SetAccountAdministratorRequest(TypedDict):

@@ -3,6 +3,7 @@
 from typing import NotRequired, TypedDict
 
 from garage_lite.web.admin.api.common import DateTime
+from garage_lite.web.admin.api.keys import ExpirationChange
 
 
 class GetAdminTokenInfoResponse(TypedDict):
@@ -36,7 +37,7 @@ class GetAdminTokenInfoParameters(TypedDict, total=False):
     """ID, name or ID prefix; it must match exactly one item"""
 
 
-class GetCurrentAdminTokenInfoParameters(TypedDict, total=False):
+class GetCurrentAdminTokenInfoParameters(TypedDict):
     """The query of GetCurrentAdminTokenInfo."""
 
     admin_token: str
@@ -47,37 +48,20 @@ GetCurrentAdminTokenInfoResponse = GetAdminTokenInfoResponse
 """The response of GetCurrentAdminTokenInfo."""
 
 
-class UpdateAdminTokenRequestBody(TypedDict, total=False):
+class UpdateAdminTokenRequestBody(ExpirationChange, total=False):
     """Token settings to apply."""
 
     name: str | None
     """Token name"""
-    expiration: DateTime | None
-    """Expiration time"""
-    neverExpires: bool | None
-    """Remove the expiration time"""
     scope: list[str] | None
     """Names of the allowed operations, or `*` for all"""
 
 
-class CreateAdminTokenResponse(TypedDict):
+class CreateAdminTokenResponse(GetAdminTokenInfoResponse):
     """A newly created admin token."""
 
     secretToken: str
     """The secret token, which is returned only once"""
-    id: str | None
-    """Token ID, the part before the dot; null for a token from the configuration"""
-    created: DateTime | None
-    """Creation time"""
-    name: str
-    """Token name"""
-    expiration: DateTime | None
-    """Expiration time; null if it never expires"""
-    expired: bool
-    """Whether it has expired"""
-    scope: list[str]
-    """Operations that the token may call; `*` means all. A token that may call CreateAdminToken or
-    UpdateAdminToken can grant itself all operations"""
 
 
 class UpdateAdminTokenParameters(TypedDict):

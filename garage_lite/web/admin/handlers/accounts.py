@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import Account, Level
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.account_rows import created_buckets
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import (
     bucket_names,
     policy_json,
@@ -22,8 +24,24 @@ from garage_lite.web.admin.handlers.access_keys import (
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date
-from garage_lite.web.admin.protocol.operation import untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Authorize, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.accounts import (
+        AccountGrant,
+        AccountInfo,
+        AllowBucketAccountRequest,
+        CreateAccountRequest,
+        DeleteAccountRequest,
+        DenyBucketAccountRequest,
+        EndAccountLoginsRequest,
+        GetAccountInfoParameters,
+        PrivateSpace,
+        ResetAccountRequest,
+        SetAccountAdministratorRequest,
+        UpdateAccountRequest,
+    )
 
 CONSOLE_URL: Final[ServiceKey[Callable[[], str | None]]] = ServiceKey()
 """Returns the console's address on the local network, if it has one. It may block."""
@@ -32,27 +50,25 @@ _FULL_ACCESS: Final = "CreateAdminToken"
 """The scope that a token needs in order to obtain an administrator's rights through an account."""
 
 
-@untyped_reads("ListAccounts")
-async def list_accounts(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListAccounts)
+async def list_accounts(context: AdminContext, request: None) -> list[AccountInfo]:
     return [_summary(context, each) async for each in yielding(context.catalog.accounts(), 10)]
 
 
-@untyped_reads("GetAccountInfo", "name")
-async def get_account(context: AdminContext, fields: AdminFields) -> Any:
-    return await account_json(context, _named(context, fields))
+@reads(ops.GetAccountInfo)
+async def get_account(context: AdminContext, request: GetAccountInfoParameters) -> AccountInfo:
+    return await account_json(context, context.accounts.find(request["name"]))
 
 
-@untyped_changes("CreateAccount", password=True)
-async def create_account(context: AdminContext, fields: AdminFields) -> Any:
-    name, is_admin = fields.text("name"), fields.flag("administrator")
-    settings, invites = (
-        _settings(context, fields, None),
-        not fields.has("invite") or fields.flag("invite"),
-    )
-    space = fields.inner("space", _space)
-    fields.end()
+@changes(ops.CreateAccount, password=True)
+async def create_account(
+    context: AdminContext, request: CreateAccountRequest, authorize: Authorize
+) -> AccountInfo:
+    name, is_admin = request["name"], bool(request.get("administrator"))
+    settings, space = _settings(context, request, None), request.get("space")
+    invites = request.get("invite") is not False
     if is_admin:
-        await fields.authorize(_FULL_ACCESS)
+        await authorize(_FULL_ACCESS)
     code, invitation = context.accounts.new_invitation() if invites else (None, None)
     settings |= {"admin": is_admin, "invitation": invitation}
     if space is None:
@@ -62,19 +78,19 @@ async def create_account(context: AdminContext, fields: AdminFields) -> Any:
             coded("account.space", "A private space needs a quota, and is only for a member.")
         )
     else:
-        await fields.authorize("CreateBucket")
-        made = await context.accounts.create_with_space(name, context.buckets, *space, **settings)
+        await authorize("CreateBucket")
+        made = await context.accounts.create_with_space(
+            name, context.buckets, *_space(space), **settings
+        )
     if code is None:
         return await account_json(context, made)
     return await _with_invitation(context, made, code)
 
 
-def keeps_versions(fields: AdminFields) -> bool:
-    return fields.has("permanentDelete") and not fields.flag("permanentDelete")
-
-
-def _space(fields: AdminFields) -> tuple[str, Level]:
-    return fields.text("globalAlias"), Level.EDIT if keeps_versions(fields) else Level.WRITE
+def _space(space: PrivateSpace) -> tuple[str, Level]:
+    return space["globalAlias"], Level.EDIT if space.get(
+        "permanentDelete"
+    ) is False else Level.WRITE
 
 
 def _switch(fields: Mapping[str, Any]) -> str | None:
@@ -82,69 +98,75 @@ def _switch(fields: Mapping[str, Any]) -> str | None:
     return None if not isinstance(disabled, bool) else "disabled" if disabled else "enabled"
 
 
-@untyped_changes("UpdateAccount", password=False, audit_variant=_switch)
-async def update_account(context: AdminContext, fields: AdminFields) -> Any:
-    account = context.accounts.find(fields.text("name"))
-    settings = _settings(context, fields, account)
-    fields.end()
+@changes(ops.UpdateAccount, password=False, audit_variant=_switch)
+async def update_account(
+    context: AdminContext, request: UpdateAccountRequest, authorize: Authorize
+) -> AccountInfo:
+    account = context.accounts.find(request["name"])
+    settings = _settings(context, request, account)
     if account.is_admin:
-        await fields.authorize(_FULL_ACCESS)
+        await authorize(_FULL_ACCESS)
     if settings == {"disabled": True}:
         return await account_json(context, await context.accounts.disable(account))
     return await account_json(context, await context.accounts.set(account, **settings))
 
 
-def _settings(context: AdminContext, fields: AdminFields, old: Account | None) -> dict[str, Any]:
-    flags = {"disabled": "disabled", "createBucket": "creates_buckets"}
-    found: dict[str, Any] = {
-        to: fields.flag(name) for name, to in flags.items() if fields.has(name)
-    }
-    if (quota := fields.optional_number("quota")) is not None:
+def _settings(
+    context: AdminContext, request: UpdateAccountRequest, old: Account | None
+) -> dict[str, Any]:
+    """Return the settings that the request changes, as keyword arguments of `Accounts.set`."""
+    flags = {"disabled": request.get("disabled"), "creates_buckets": request.get("createBucket")}
+    found: dict[str, Any] = {name: value for name, value in flags.items() if value is not None}
+    if (quota := request.get("quota")) is not None:
         found["quota"] = quota
     elif found.get("creates_buckets") and (old is None or old.quota is None):
         raise bad_request(coded("account.needs_quota", "Creating buckets needs a total quota."))
-    if fields.has("policy"):
-        found["policy"] = read_policy(context, fields.optional_text("policy"))
+    if (policy := request.get("policy")) is not None:
+        found["policy"] = read_policy(context, policy)
     return found
 
 
-@untyped_changes("SetAccountAdministrator", password=True)
-async def set_administrator(context: AdminContext, fields: AdminFields) -> Any:
-    if not fields.has("enabled"):
-        raise bad_request("the request is missing the field `enabled`")
-    enabled, account = fields.flag("enabled"), _named(context, fields)
-    await fields.authorize(_FULL_ACCESS)
+@changes(ops.SetAccountAdministrator, password=True)
+async def set_administrator(
+    context: AdminContext, request: SetAccountAdministratorRequest, authorize: Authorize
+) -> AccountInfo:
+    enabled, account = request["enabled"], context.accounts.find(request["name"])
+    await authorize(_FULL_ACCESS)
     return await account_json(context, await context.accounts.set(account, admin=enabled))
 
 
-@untyped_changes("ResetAccount", password=True)
-async def reset_account(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.ResetAccount, password=True)
+async def reset_account(
+    context: AdminContext, request: ResetAccountRequest, authorize: Authorize
+) -> AccountInfo:
     """Remove the password and the second factor, and create a link that sets a new password."""
-    account, accounts = _named(context, fields), context.accounts
+    account, accounts = context.accounts.find(request["name"]), context.accounts
     if account.is_admin:
-        await fields.authorize(_FULL_ACCESS)
+        await authorize(_FULL_ACCESS)
     code, invitation = accounts.new_invitation()
     account = await accounts.set(account, password=None, second_factor=None, invitation=invitation)
     return await _with_invitation(context, account, code)
 
 
-@untyped_changes("EndAccountLogins", password=False)
-async def end_logins(context: AdminContext, fields: AdminFields) -> Any:
-    account = _named(context, fields)
+@changes(ops.EndAccountLogins, password=False)
+async def end_logins(
+    context: AdminContext, request: EndAccountLoginsRequest, authorize: Authorize
+) -> AccountInfo:
+    account = context.accounts.find(request["name"])
     if account.is_admin:
-        await fields.authorize(_FULL_ACCESS)
+        await authorize(_FULL_ACCESS)
     return await account_json(context, await context.accounts.end_logins(account))
 
 
-@untyped_changes("DeleteAccount", password=True)
-async def delete_account(context: AdminContext, fields: AdminFields) -> Any:
-    await context.accounts.delete(_named(context, fields))
+@changes(ops.DeleteAccount, password=True)
+async def delete_account(context: AdminContext, request: DeleteAccountRequest) -> None:
+    await context.accounts.delete(context.accounts.find(request["name"]))
 
 
-@untyped_changes("AllowBucketAccount", password=False)
-async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
-    keeps, exact = keeps_versions(fields), fields.flag("exact")
-    account, bucket, folder, level = await _grant(context, fields, exact=exact, lists=True)
+@changes(ops.AllowBucketAccount, password=False)
+async def allow_account(context: AdminContext, request: AllowBucketAccountRequest) -> AccountInfo:
+    keeps, exact = request.get("permanentDelete") is False, bool(request.get("exact"))
+    account, bucket, folder, level = await _grant(context, request, exact=exact, lists=True)
     if keeps and level is Level.OWNER:
         raise bad_request(
             coded("access.owner_deletes", "An owner can always delete versions permanently.")
@@ -153,24 +175,28 @@ async def allow_account(context: AdminContext, fields: AdminFields) -> Any:
     return await account_json(context, await context.accounts.allow(account, bucket, folder, level))
 
 
-@untyped_changes("DenyBucketAccount", password=False)
-async def deny_account(context: AdminContext, fields: AdminFields) -> Any:
-    exact = fields.flag("exact")
-    grant = await _grant(context, fields, exact=exact, lists=False)
+@changes(ops.DenyBucketAccount, password=False)
+async def deny_account(context: AdminContext, request: DenyBucketAccountRequest) -> AccountInfo:
+    exact = bool(request.get("exact"))
+    grant = await _grant(context, request, exact=exact, lists=False)
     return await account_json(context, await context.accounts.deny(*grant, exact=exact))
 
 
 async def _grant(
-    context: AdminContext, fields: AdminFields, *, exact: bool, lists: bool
+    context: AdminContext,
+    request: AllowBucketAccountRequest | DenyBucketAccountRequest,
+    *,
+    exact: bool,
+    lists: bool,
 ) -> tuple[Account, BucketId, str, Level]:
     """The folder is looked up among the account's grants, and if `lists`, in the bucket."""
     from garage_lite.core.store.files.folder_names import FolderNames, checked_text
 
-    bucket = existing_bucket(context, fields.text("bucketId"))
-    text, level = fields.optional_text("folder") or "", fields.optional_text("access")
+    bucket = existing_bucket(context, request["bucketId"])
+    text, level = request.get("folder") or "", request.get("access")
     if level not in (None, Level.READ, Level.WRITE, Level.OWNER):
         raise bad_request(coded("account.level", "`access` must be read, write or owner."))
-    account = _named(context, fields)
+    account = context.accounts.find(request["name"])
     given = [each.folder for each in account.grants() if each.bucket == bucket.id]
     if exact and text.endswith("/") and (lists or text in given):
         folder = checked_text(text)
@@ -180,35 +206,36 @@ async def _grant(
     return account, bucket.id, folder, Level(level or Level.READ)
 
 
-def _named(context: AdminContext, fields: AdminFields) -> Account:
-    """Return the account in the last member that the request may have."""
-    name = fields.text("name")
-    fields.end()
-    return context.accounts.find(name)
-
-
-async def _with_invitation(context: AdminContext, account: Account, code: str) -> dict[str, Any]:
+async def _with_invitation(context: AdminContext, account: Account, code: str) -> AccountInfo:
     path = f"{WELCOME_PATH}?code={code}"
-    public = base = context.domain and context.domain.console_url()
+    public = base = None if context.domain is None else context.domain.console_url()
     if base is None and (find_url := context.services.find(CONSOLE_URL)) is not None:
         base = await asyncio.to_thread(find_url)
     url = base and base.rstrip("/") + path
-    link = {"path": path, "url": url, "public": public is not None}
-    return await account_json(context, account) | {"invitation": link}
+    shown = await account_json(context, account)
+    shown["invitation"] = {"path": path, "url": url, "public": public is not None}
+    return shown
 
 
-def level_json(level: Level) -> dict[str, Any]:
+def _grant_json(bucket: Bucket, folder: str, level: Level) -> AccountGrant:
+    names = bucket_names(bucket)
+    shown: AccountGrant = {
+        "bucketId": names["bucketId"],
+        "bucketName": names["bucketName"],
+        "folder": folder,
+        "access": (Level.WRITE if level is Level.EDIT else level).value,
+    }
     if level is Level.EDIT:
-        return {"access": Level.WRITE.value, "permanentDelete": False}
-    return {"access": level.value}
+        shown["permanentDelete"] = False
+    return shown
 
 
-def _summary(context: AdminContext, account: Account) -> dict[str, Any]:
+def _summary(context: AdminContext, account: Account) -> AccountInfo:
     settings, grants = account.settings, []
     for grant in account.grants():
         with suppress(NoSuchBucket):
-            names = bucket_names(context.catalog.bucket_by_id(grant.bucket))
-            grants.append({**names, "folder": grant.folder, **level_json(grant.level)})
+            bucket = context.catalog.bucket_by_id(grant.bucket)
+            grants.append(_grant_json(bucket, grant.folder, grant.level))
     invitation = settings.get("invitation")
     is_invited = invitation is not None and context.clock.now_ms() < invitation[1]
     state = "active" if settings.get("password") else "invited" if is_invited else "noPassword"
@@ -226,14 +253,15 @@ def _summary(context: AdminContext, account: Account) -> dict[str, Any]:
     }
 
 
-async def account_json(context: AdminContext, account: Account) -> dict[str, Any]:
+async def account_json(context: AdminContext, account: Account) -> AccountInfo:
     """`usedBytes` is null if too few nodes respond to tell."""
     storage, used = context.storage, None
     with suppress(Unavailable):
         usage = await storage.quotas.total_usage(created_buckets(storage.tables.durable(), account))
         used = usage.version_bytes + usage.part_bytes
     keys = context.catalog.keys_of(account.id)
-    return _summary(context, account) | {
+    return {
+        **_summary(context, account),
         **policy_json(account.policy),
         "usedBytes": used,
         "keys": [{"accessKeyId": key.id, "name": key.name.value} for key in keys],

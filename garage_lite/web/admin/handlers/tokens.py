@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import NoSuchAdminToken
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.admin_tokens import TokenChange
 from garage_lite.core.tasks import yielding
+from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.admin.protocol.fields import AdminFields, format_date, format_optional_date
-from garage_lite.web.admin.protocol.operation import Body, untyped_changes, untyped_reads
+from garage_lite.web.admin.protocol.fields import (
+    format_date,
+    format_optional_date,
+    parse_expiration,
+)
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.keys import DeleteExpiredResponse
+    from garage_lite.web.admin.api.tokens import (
+        CreateAdminTokenResponse,
+        DeleteAdminTokenParameters,
+        GetAdminTokenInfoParameters,
+        GetAdminTokenInfoResponse,
+        GetCurrentAdminTokenInfoParameters,
+        UpdateAdminTokenParameters,
+        UpdateAdminTokenRequestBody,
+    )
 
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256
@@ -22,17 +39,18 @@ SCOPE_CHARS_MAX: Final = 128
 them."""
 
 
-@untyped_reads("ListAdminTokens")
-async def list_tokens(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.ListAdminTokens)
+async def list_tokens(context: AdminContext, request: None) -> list[GetAdminTokenInfoResponse]:
     configured = [_configured_json(*each) for each in context.access.configured.items()]
     tokens = yielding(context.catalog.admin_tokens())
     return configured + [_token_json(context, each) async for each in tokens]
 
 
-@untyped_reads("GetAdminTokenInfo", "id", "search")
-async def get_token(context: AdminContext, fields: AdminFields) -> Any:
-    token_id, search = fields.optional_text("id"), fields.optional_text("search")
-    fields.end()
+@reads(ops.GetAdminTokenInfo)
+async def get_token(
+    context: AdminContext, request: GetAdminTokenInfoParameters
+) -> GetAdminTokenInfoResponse:
+    token_id, search = request.get("id"), request.get("search")
     if (token_id is None) == (search is None):
         raise bad_request("Either id or search must be provided (but not both)")
     if token_id is not None:
@@ -40,11 +58,12 @@ async def get_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, context.access.tokens.find(search or ""))
 
 
-@untyped_reads("GetCurrentAdminTokenInfo", token=TokenCheck.ANY, bearer_member="admin_token")
-async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
+@reads(ops.GetCurrentAdminTokenInfo, token=TokenCheck.ANY, bearer_member="admin_token")
+async def get_current_token(
+    context: AdminContext, request: GetCurrentAdminTokenInfoParameters
+) -> GetAdminTokenInfoResponse:
     """Describe the token that the request was made with."""
-    text = fields.text("admin_token")
-    fields.end()
+    text = request["admin_token"]
     name = context.access.configured_name(text)
     if name is not None:
         return _configured_json(name, context.access.configured[name])
@@ -54,10 +73,11 @@ async def get_current_token(context: AdminContext, fields: AdminFields) -> Any:
     return _token_json(context, token)
 
 
-@untyped_changes("CreateAdminToken", password=True)
-async def create_token(context: AdminContext, fields: AdminFields) -> Any:
-    change = _change(fields)
-    fields.end()
+@changes(ops.CreateAdminToken, password=True)
+async def create_token(
+    context: AdminContext, request: UpdateAdminTokenRequestBody
+) -> CreateAdminTokenResponse:
+    change = _change(request)
     if change.name is None:
         now = datetime.fromtimestamp(context.clock.now_ms() / 1000, UTC)
         change = change._replace(name=f"token_{now:%Y%m%d_%H%M}")
@@ -65,24 +85,24 @@ async def create_token(context: AdminContext, fields: AdminFields) -> Any:
     return {"secretToken": text, **_token_json(context, token)}
 
 
-@untyped_changes("UpdateAdminToken", "id", password=True, audit_id="tokenId")
-async def update_token(context: AdminContext, fields: AdminFields) -> Any:
-    token_id = _existing(context, fields.text("id")).id
-    change = fields.inner("body", _change) or TokenChange()
-    fields.end()
+@changes(ops.UpdateAdminToken, body=Body.MEMBER, password=True, audit_id="tokenId")
+async def update_token(
+    context: AdminContext, request: UpdateAdminTokenParameters
+) -> GetAdminTokenInfoResponse:
+    token_id = _existing(context, request["id"]).id
+    change = _change(request.get("body", {}))
     await context.access.tokens.update(token_id, change)
     return _token_json(context, _existing(context, token_id))
 
 
-@untyped_changes("DeleteAdminToken", "id", body=Body.NONE, password=False, audit_id="tokenId")
-async def delete_token(context: AdminContext, fields: AdminFields) -> Any:
-    token_id = _existing(context, fields.text("id")).id
-    fields.end()
+@changes(ops.DeleteAdminToken, body=Body.NONE, password=False, audit_id="tokenId")
+async def delete_token(context: AdminContext, request: DeleteAdminTokenParameters) -> None:
+    token_id = _existing(context, request["id"]).id
     await context.access.tokens.delete(token_id)
 
 
-@untyped_changes("DeleteExpiredAdminTokens", body=Body.NONE, password=False)
-async def delete_expired_tokens(context: AdminContext, fields: AdminFields) -> Any:
+@changes(ops.DeleteExpiredAdminTokens, body=Body.NONE, password=False)
+async def delete_expired_tokens(context: AdminContext, request: None) -> DeleteExpiredResponse:
     deleted = await context.access.tokens.delete_expired()
     return [{"id": token.id, "name": token.name.value} for token in deleted]
 
@@ -94,7 +114,7 @@ def _existing(context: AdminContext, token_id: str) -> AdminToken:
     return token
 
 
-def _token_json(context: AdminContext, token: AdminToken) -> dict[str, Any]:
+def _token_json(context: AdminContext, token: AdminToken) -> GetAdminTokenInfoResponse:
     return {
         "id": token.id,
         "created": format_date(token.created_ms),
@@ -105,7 +125,7 @@ def _token_json(context: AdminContext, token: AdminToken) -> dict[str, Any]:
     }
 
 
-def _configured_json(name: str, scope: str) -> dict[str, Any]:
+def _configured_json(name: str, scope: str) -> GetAdminTokenInfoResponse:
     return {
         "id": None,
         "created": None,
@@ -116,12 +136,12 @@ def _configured_json(name: str, scope: str) -> dict[str, Any]:
     }
 
 
-def _change(fields: AdminFields) -> TokenChange:
-    expires, expiration_ms = fields.expiration()
-    name = fields.optional_text("name")
+def _change(request: UpdateAdminTokenRequestBody) -> TokenChange:
+    expires, expiration_ms = parse_expiration(request)
+    name = request.get("name")
     if name is not None and len(name) > NAME_CHARS_MAX:
         raise bad_request(f"`name` must have at most {NAME_CHARS_MAX} characters")
-    scope = fields.texts("scope") if fields.has("scope") else None
+    scope = request.get("scope")
     if scope is not None and (
         len(scope) > SCOPE_NAMES_MAX or any(len(each) > SCOPE_CHARS_MAX for each in scope)
     ):

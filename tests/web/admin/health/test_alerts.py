@@ -114,6 +114,8 @@ async def test_secrets_are_kept_and_never_shown(lone: Lone) -> None:
         {"language": "xx"},
         {"webhook": {"url": "file:///etc/passwd"}},
         {"webhook": {}},
+        {"webhook": {"remove": True, "url": "https://example.org"}},
+        {"mail": {"to": ["a@b"]}},
         {"mail": {**LETTER, "to": []}},
         {"mail": {**LETTER, "to": ["a@b\nBcc: c@d"]}},
         {"mail": {**LETTER, "to": ["a@b"], "host": "a b"}},
