@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -32,6 +33,8 @@ def test_the_setup_code_is_that_of_the_console(
     code = console(tmp_path).account.setup_code()
     assert main(["setup-code", "-d", str(tmp_path)]) == 0
     assert capsys.readouterr().out == f"{code}\n"
+    assert main(["setup-code", "-d", str(tmp_path), "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"code": code}
     assert main(["reset-admin", "-d", str(tmp_path)]) == 1
     assert "no password yet" in capsys.readouterr().err
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -90,6 +91,8 @@ def test_an_appliance_without_systemd_adds_replaces_and_removes(tmp_path) -> Non
         box.kill()
         box.start_with_node()
         until(lambda: "no longer uses" in run(box, "disk", "status")[1], 60, log=box.log_tail)
+        job = json.loads(run(box, "disk", "status", "--json")[1])["applianceJob"]
+        assert (job["state"], job["newMetadata"]) == ("finished", f"{second}/meta")
         box.storage.rename(tmp_path / "unplugged")
         assert are_readable()
 

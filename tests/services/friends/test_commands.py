@@ -1,6 +1,7 @@
 """Tests the `friend` commands, and the restore after a wipe, with two real nodes."""
 
 import asyncio
+import json
 import os
 import re
 import subprocess
@@ -118,6 +119,8 @@ def test_the_first_copy_is_carried_over_and_an_earlier_state_is_chosen(machines)
 
     history = guest.cli("friend", "history", code, "--before", f"@{asyncio.run(first_root_s())}")
     assert history.count("written") == 1
+    states = json.loads(guest.cli("friend", "history", code, "--json"))["states"]
+    assert len(states) > 1 and {each["change"] for each in states} == {"written"}
     earlier, newest = (
         with_passphrase(passphrase, "backup", "list", each) for each in (history.split()[-1], code)
     )
