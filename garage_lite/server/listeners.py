@@ -195,7 +195,8 @@ def _serve_peers(
 def _saving_key_uses(
     node: Node, admin: AdminContext
 ) -> contextlib.AbstractAsyncContextManager[None]:
-    files = JobFiles(node.monitored_files, f"{node.config.metadata_dir}/{key_uses.DIRECTORY}")
+    top = node.config.metadata_dir
+    files = JobFiles(node.monitored_files, f"{top}/{key_uses.DIRECTORY}", marker=f"{top}/metalog")
     commits = node.metadata.commits
     return admin.key_uses.saving(files, admin.clock, node.catalog.key, lambda: commits.records)
 

@@ -7,9 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.workers import key_uses
 from garage_lite.core.workers.key_uses import KeyUses, newest
+from garage_lite.core.workers.runtime.job_files import JobFiles
 from tests.core.tables_on_disk import TurnedClock
 
 MINUTE_US = 60_000_000
@@ -115,6 +117,14 @@ async def test_a_damaged_file_is_replaced(box, text):
     async with box.running():
         await box.minutes(1, used="a")
     assert list(json.loads(box.text)) == ["a"]
+
+
+async def test_nothing_is_created_where_the_disk_is_missing(tmp_path):
+    files = JobFiles(LocalFiles(), f"{tmp_path}/meta/uses", marker=f"{tmp_path}/meta/metalog")
+    uses = KeyUses()
+    async with uses.saving(files, TurnedClock(), bool, int):
+        uses.latest["a"] = 1, "::1"
+    assert not (tmp_path / "meta").exists()
 
 
 async def test_nodes_that_are_down_or_old_are_named_and_a_dead_one_is_not_called():

@@ -6,6 +6,7 @@ A file may contain credentials. It has mode 0600 and is replaced atomically.
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 import logging
 from collections.abc import Callable
@@ -27,7 +28,9 @@ class JobFiles:
     """The jobs in one directory. Changes take effect in the order of the calls. All methods raise
     OSError."""
 
-    def __init__(self, files: Files, directory: str) -> None:
+    def __init__(self, files: Files, directory: str, marker: str | None = None) -> None:
+        """Nothing is written while the path `marker` is missing, as below an unused mount point."""
+        self._marker = marker
         self._files = files
         self._directory = directory
         self._lock = asyncio.Lock()
@@ -84,6 +87,8 @@ class JobFiles:
         return None if content is None else json.loads(content)
 
     def _write(self, name: str, content: bytes) -> None:
+        if self._marker is not None and not self._files.exists(self._marker):
+            raise FileNotFoundError(errno.ENOENT, "Its disk is missing", self._marker)
         if not self._files.exists(self._directory):
             make_directory_durably(self._files, self._directory)
         replace_whole(self._files, self._directory, name, content)
