@@ -246,6 +246,16 @@ async def _tokens(answers: Answers, lone: Lone) -> None:
     await answers.do("DeleteAdminToken", {"id": made["id"]})
 
 
+async def _one_key(answers: Answers, lone: Lone, key: str) -> None:
+    await answers.do("GetKeyInfo", {"id": key, "showSecretKey": "true"})
+    assert await answers.do("GetKeyLastUse", {"id": key}) == {
+        "lastUse": None,
+        "unansweredNodes": [],
+    }
+    lone.context.key_uses.latest[key] = 1_700_000_000_000_000, "-"
+    assert (await answers.do("GetKeyLastUse", {"id": key}))["lastUse"]["address"] is None
+
+
 async def _buckets(answers: Answers, lone: Lone) -> None:
     key = (await answers.do("CreateKey", {"allow": {"createBucket": True}}))["accessKeyId"]
     imported = {"accessKeyId": "GKimported", "secretAccessKey": "s" * 16}
@@ -288,13 +298,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     await answers.do("RemoveBucketAlias", {"bucketId": bucket, "globalAlias": "other"})
     for name in ("ListKeys", "ListKeysInfo", "ListBuckets", "ListBucketsInfo"):
         assert await answers.do(name)
-    await answers.do("GetKeyInfo", {"id": key, "showSecretKey": "true"})
-    assert await answers.do("GetKeyLastUse", {"id": key}) == {
-        "lastUse": None,
-        "unansweredNodes": [],
-    }
-    lone.context.key_uses.latest[key] = 1_700_000_000_000_000, "-"
-    assert (await answers.do("GetKeyLastUse", {"id": key}))["lastUse"]["address"] is None
+    await _one_key(answers, lone, key)
     await answers.do("GetBucketInfo", {"search": "photos"})
     for enabled in (True, False):
         await answers.do("SetBucketEncryption", {"bucketId": bucket, "enabled": enabled})
