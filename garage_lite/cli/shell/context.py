@@ -123,55 +123,6 @@ class Api:
         responses: MultiResponse[Response] = await self.call_by_name(call.name, parameters, seconds)
         return responses
 
-    async def untyped_list_all(self, operation: str) -> list[Any]:
-        """Return all rows of a paginated list. Each page starts with the last row of the previous
-        page."""
-        rows: list[Any] = await self.call_by_name(operation, {"limit": PAGE_ROWS})
-        more = len(rows)
-        while more >= PAGE_ROWS:
-            page = await self.call_by_name(
-                operation, {"offset": rows[-1]["id"], "limit": PAGE_ROWS}
-            )
-            rows += page[1:]
-            more = len(page)
-        return rows
-
-    async def untyped_find_bucket(self, pattern: str) -> dict[str, Any]:
-        """Look up a bucket by global alias, id or id prefix."""
-        return dict(await self.call_by_name("GetBucketInfo", {"search": pattern}))
-
-    async def untyped_on_node(
-        self, operation: str, body: Any = None, *, node: str | None = None
-    ) -> Any:
-        """Call a per-node operation on one node and return its response. See `on_nodes` for
-        `node`."""
-        responses = await self.untyped_on_nodes(operation, False, body, node=node)
-        for message in responses["error"].values():
-            raise CommandFailed(message)
-        for response in responses["success"].values():
-            return response
-        raise CommandFailed(f"{operation}: no node answered")
-
-    async def untyped_on_nodes(
-        self,
-        operation: str,
-        all_nodes: bool,
-        body: Any = None,
-        *,
-        node: str | None = None,
-        seconds: float = CALL_SECONDS,
-    ) -> Any:
-        """Call a per-node operation and return {success: {node: response}, error: {node: message}}.
-
-        It runs on all nodes if `all_nodes`, on the node whose id starts with `node` if that is
-        given, and otherwise on the connected node.
-        """
-        if all_nodes and node is not None:
-            raise CommandFailed("Please specify only --all-nodes or --node")
-        target = "*" if all_nodes else node or self.node
-        parameters = {"node": target, "body": {} if body is None else body}
-        return await self.call_by_name(operation, parameters, seconds)
-
 
 class Context:
     """The arguments, environment and configuration of a command."""

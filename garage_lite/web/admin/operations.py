@@ -15,7 +15,6 @@ from garage_lite.web.admin.api import Call, Response
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
-from garage_lite.web.admin.protocol.fields import AdminFields
 from garage_lite.web.admin.protocol.operation import AdminOperation, Authorize, Body
 
 if TYPE_CHECKING:
@@ -79,16 +78,7 @@ def validated_request(wanted: AdminOperation, parameters: Any, what: str = "the 
 async def _run(
     context: AdminContext, wanted: AdminOperation, parameters: Any, authorize: Authorize, what: str
 ) -> Any:
-    if wanted.untyped_query is None:
-        arguments = [validated_request(wanted, parameters, what)]
-    else:
-        if wanted.body is Body.LIST:
-            parameters = {"nodes": parameters}
-        if wanted.list_member:
-            parameters = {wanted.list_member: parameters}
-        arguments = [fields := AdminFields(parameters, what, authorize)]
-        if not wanted.has_parameters:
-            fields.end()
+    arguments = [validated_request(wanted, parameters, what)]
     if wanted.run.__code__.co_argcount == 3:
         arguments.append(authorize)
     try:

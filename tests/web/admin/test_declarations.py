@@ -34,7 +34,7 @@ READING_VERBS = ("Browse", "Check", "Get", "Inspect", "List", "Preview")
 
 
 def test_every_declaration_is_in_the_table_once() -> None:
-    declaration = re.compile(r'^@(?:untyped_)?(?:reads|changes)\(\s*(?:"|ops\.)(\w+)', re.M)
+    declaration = re.compile(r"^@(?:reads|changes)\(\s*ops\.(\w+)", re.M)
     found = [
         name for path in SOURCE.rglob("*.py") for name in declaration.findall(path.read_text())
     ]

@@ -299,6 +299,11 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     for name in ("ListKeys", "ListKeysInfo", "ListBuckets", "ListBucketsInfo"):
         assert await answers.do(name)
     await _one_key(answers, lone, key)
+    await _bucket_settings(answers, bucket)
+    await _objects_and_deletions(answers, lone, bucket, key)
+
+
+async def _bucket_settings(answers: Answers, bucket: str) -> None:
     await answers.do("GetBucketInfo", {"search": "photos"})
     for enabled in (True, False):
         await answers.do("SetBucketEncryption", {"bucketId": bucket, "enabled": enabled})
@@ -314,6 +319,9 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
         await answers.do("SetBucketObjectAcls", {"bucketId": bucket, "enabled": enabled})
     for name in ("SetBucketPublic", "SetBucketVersioning"):
         await answers.do(name, {"bucketId": bucket, "enabled": False})
+
+
+async def _objects_and_deletions(answers: Answers, lone: Lone, bucket: str, key: str) -> None:
     for name in ("GetBucketVersionUsage", "EmptyBucket"):
         await answers.do(name, {"bucketId": bucket})
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})

@@ -4,7 +4,7 @@ operation    the declaration of an operation
 members      what a declaration lets a member do
 context      the node's services, as the operations see them
 last_results the last measurements, for status reports while a disk is slow
-fields       parsing of JSON request fields, and timestamps
+fields       ids and timestamps
 validation   checks a request against its type
 errors       error codes and HTTP statuses
 auth         bearer token authorization

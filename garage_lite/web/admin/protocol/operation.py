@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, TypedDict, Unpack
 
-from garage_lite.web.admin.api import NodeOperation, Request, Response, Signature, ops
+from garage_lite.web.admin.api import NodeOperation, Request, Response, Signature
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.members import MemberRule
 
@@ -65,11 +65,8 @@ class AdminOperation:
     """Whether it fails if that is not possible, instead of using this node's copy."""
     peer_seconds: float = PEER_SECONDS
     """For a per-node operation, the timeout of the call to another node."""
-    list_member: str | None = None
-    """For a per-node operation whose body is a list, the parameter that receives the list."""
     bearer_member: str | None = None
     """The parameter that receives the HTTP request's own bearer token."""
-    untyped_query: tuple[str, ...] | None = None
     members: MemberRule | None = None
     """What a member may do with it in the console. If None, members are refused."""
 
@@ -80,8 +77,6 @@ class AdminOperation:
     @property
     def query(self) -> tuple[str, ...]:
         """The parameters that an HTTP request passes in its query string."""
-        if self.untyped_query is not None:
-            return self.untyped_query
         if self.per_node:
             return ("node",)
         kind = self.signature.request_type() if self.body in (Body.NONE, Body.MEMBER) else None
@@ -94,11 +89,6 @@ class AdminOperation:
         fan_out.py."""
         return isinstance(self.signature, NodeOperation)
 
-    @property
-    def has_parameters(self) -> bool:
-        """If not, any parameter is refused before `run`, which need not call `fields.end`."""
-        return bool(self.body is not Body.NONE or set(self.query) - {"node"} or self.bearer_member)
-
 
 class _Options(TypedDict, total=False):
     audit_id: str
@@ -108,7 +98,6 @@ class _Options(TypedDict, total=False):
     refresh: bool
     needs_quorum: bool
     peer_seconds: float
-    list_member: str
     bearer_member: str
     members: MemberRule
 
@@ -136,24 +125,6 @@ def changes(
     form = body or (Body.MEMBER if isinstance(signature, NodeOperation) else Body.WHOLE)
     text = f"logged.{signature.name}"
     return lambda run: AdminOperation(signature, run, "POST", form, password, text, **options)
-
-
-def untyped_reads(
-    name: str, *query: str, post: Body | None = None, **options: Unpack[_Options]
-) -> Callable[[Callable[..., Awaitable[Any]]], AdminOperation]:
-    method, body = ("GET", Body.NONE) if post is None else ("POST", post)
-    return lambda run: AdminOperation(
-        getattr(ops, name), run, method, body, False, None, untyped_query=query, **options
-    )
-
-
-def untyped_changes(
-    name: str, *query: str, password: bool, body: Body | None = None, **options: Unpack[_Options]
-) -> Callable[[Callable[..., Awaitable[Any]]], AdminOperation]:
-    form, text = body or (Body.MEMBER if query else Body.WHOLE), f"logged.{name}"
-    return lambda run: AdminOperation(
-        getattr(ops, name), run, "POST", form, password, text, untyped_query=query, **options
-    )
 
 
 def only_field(*names: str) -> Variant:
