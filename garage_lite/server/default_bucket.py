@@ -50,13 +50,30 @@ async def ensure_defaults(
     else:
         yield
         return
-    async with in_background(_retry(create)):
+    async with in_background(_retry(node, create)):
         yield
 
 
-async def _retry(create: Callable[[], Awaitable[None]]) -> None:
+async def fetch_catalog(node: Node) -> None:
+    """Bring the catalog up to date, so that what it lacks may be created. Raises Unavailable.
+
+    Without a layout, a node can't ask the cluster that it is about to join. A bucket that it
+    created then would take the name from the cluster's bucket, and a key would get its rights back.
+    """
+    config = node.config
+    has_peers = config.bootstrap_peers or config.consul_discovery or config.kubernetes_discovery
+    if not node.layout.history.current.number and (has_peers or config.replication_factor != 1):
+        raise Unavailable("no layout has been applied yet")
+    await node.catalog.fetch_latest()
+
+
+async def _retry(node: Node, create: Callable[[], Awaitable[None]]) -> None:
+    layout_changed = asyncio.Event()
+    node.layout.on_change(layout_changed.set)
     while True:
-        await asyncio.sleep(RETRY_SECONDS)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(layout_changed.wait(), RETRY_SECONDS)
+        layout_changed.clear()
         try:
             await create()
         except Unavailable as error:
@@ -77,7 +94,7 @@ async def _create(
     if access_key is None:
         return
     key_id, secret = access_key
-    await node.catalog.fetch_latest()
+    await fetch_catalog(node)
     if node.catalog.key(key_id) is None:
         await node.keys.import_key(key_id, secret, "default access key")
         await node.keys.allow_create_bucket(key_id, True)

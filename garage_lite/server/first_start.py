@@ -28,6 +28,7 @@ from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.bucket_settings import POLICY
 from garage_lite.core.wire.features import Feature
 from garage_lite.node import Node
+from garage_lite.server.default_bucket import fetch_catalog
 
 log = logging.getLogger(__name__)
 
@@ -63,7 +64,7 @@ class FirstStart:
         if self.root_key is not None:
             await ensure_root_key(node, *self.root_key)
         if self.buckets:
-            await node.catalog.fetch_latest()
+            await fetch_catalog(node)
         for name, actions in self.buckets.items():
             try:
                 await self._ensure_bucket(node, name, actions)
@@ -120,7 +121,7 @@ async def ensure_root_key(node: Node, key_id: str, secret: str) -> None:
 
     Raises ConfigError if the key exists with another secret, or Unavailable.
     """
-    await node.catalog.fetch_latest()
+    await fetch_catalog(node)
     key = node.catalog.key(key_id)
     if key is None:
         policy = await _root_policy(node)

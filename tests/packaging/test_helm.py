@@ -103,6 +103,14 @@ def test_lint_and_values():
         assert described["env"][-1]["valueFrom"]["secretKeyRef"]["name"] == "mine"
     for config in map(tomllib.loads, only(manifests, "ConfigMap")["data"].values()):
         assert (config["log_requests"], config["s3_web"]["root_domain"]) == (False, ".example.org")
+    assert "size must be" in helm("template", CHART, "--set=persistence.size=100GB", status=1)
+    assert "in quotes" in helm("template", CHART, "--set-json=image.tag=20261229", status=1)
+    for form in ("image.pullSecrets={a}", "image.pullSecrets[0].name=a"):
+        manifests = render(THREE, f"--set={form},extraConfig=null,persistence.size=1Pi")
+        pod = only(manifests, "StatefulSet")["spec"]["template"]["spec"]
+        assert pod["imagePullSecrets"] == [{"name": "a"}]
+    for each in yaml.safe_load_all(helm("template", "3s", CHART, THREE)):
+        assert each["metadata"]["name"].startswith("s3-3s-")
     for each in yaml.safe_load_all(helm("template", "n" * 53, CHART, THREE)):
         assert len(each["metadata"]["name"]) <= (52 if each["kind"] == "StatefulSet" else 63)
 
@@ -180,11 +188,14 @@ def test_one_node_starts_twice_and_does_not_become_part_of_three(kubelet):
 
 @pytest.mark.tier("slow")
 def test_three_nodes_form_a_cluster_and_start_twice(kubelet):
-    manifests = render(THREE)
+    manifests = render(
+        THREE, "--set=extraEnv[0].name=MINIO_DEFAULT_BUCKETS,extraEnv[0].value=photos"
+    )
     job = kubelet.run(manifests, "Job")
     boxes = start(kubelet, manifests)
     assert "have their first layout" in finish(job)
     wait_for(kubelet, manifests, boxes, "readinessProbe")
+    until(lambda: "photos" in boxes[0].execute("garage-lite", "bucket", "list"), pause=0.5)
     s3(boxes[0], "/minio", "-X", "PUT")
     s3(boxes[1], "/minio/cat", "-X", "PUT", "--data-binary", CONTENT)
     allowed = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
@@ -200,6 +211,7 @@ def test_three_nodes_form_a_cluster_and_start_twice(kubelet):
     wait_for(kubelet, manifests, boxes, "readinessProbe")
     for box in boxes:
         assert s3(box, "/minio/cat") == CONTENT
+    assert boxes[1].execute("garage-lite", "bucket", "list").count("photos") == 1
     assert "keep the layout" in finish(kubelet.run(manifests, "Job"))
     assert "layout version: 1" in boxes[2].execute("garage-lite", "layout", "show")
     for box in boxes:

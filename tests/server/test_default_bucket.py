@@ -10,6 +10,7 @@ import pytest
 from garage_lite.core.model.buckets import Permission
 from garage_lite.node import Node
 from garage_lite.server.default_bucket import ensure_defaults
+from garage_lite.server.first_start import FirstStart
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, run
 
@@ -69,5 +70,61 @@ def test_what_is_there_is_left_as_it_is() -> None:
 
         await cluster.nodes[0].run(serve)
         await cluster.nodes[0].stop()
+
+    run(main(), 3)
+
+
+@pytest.mark.parametrize("by_variables", [False, True])
+def test_nodes_without_a_layout_do_not_each_create_the_bucket(by_variables: bool) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3)
+        for each in cluster.nodes:
+            await each.start()
+
+        async def serve(node: Node) -> None:
+            first = FirstStart(False, KEY, {"photos": ()})
+            wanted = (None, None, first.set_up) if by_variables else ("photos", KEY)
+            async with ensure_defaults(node, *wanted):
+                assert not node.catalog.buckets() and not node.catalog.access_keys()
+                await asyncio.sleep(90)
+                assert has_all(node) and len(node.catalog.buckets()) == 1
+
+        async def lay_out() -> None:
+            await asyncio.sleep(10)
+            await cluster.lay_out(range(3))
+
+        await asyncio.gather(lay_out(), *(each.run(serve) for each in cluster.nodes))
+        for each in cluster.nodes:
+            await each.stop()
+
+    run(main(), 3)
+
+
+def test_a_replacement_node_leaves_the_clusters_bucket_its_name() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, SimLoop)
+        cluster = Cluster(loop, 3, spare=1)
+        *members, new = cluster.nodes
+        for each in members:
+            await each.start()
+        await cluster.lay_out(range(3))
+        await asyncio.sleep(30)
+        bucket = await members[0].run(lambda node: node.buckets.create(global_alias="photos"))
+
+        async def serve(node: Node) -> None:
+            async with ensure_defaults(
+                node, None, None, FirstStart(False, KEY, {"photos": ()}).set_up
+            ):
+                await asyncio.sleep(60)
+                assert node.catalog.key(KEY[0])
+                assert [each.id for each in node.catalog.buckets()] == [bucket]
+
+        await new.start()
+        await asyncio.gather(new.run(serve), cluster.spread_layout())
+        for each in cluster.nodes:
+            await each.stop()
 
     run(main(), 3)

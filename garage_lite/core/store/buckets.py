@@ -204,6 +204,7 @@ class Buckets:
         account: str | Owner = "",
         by_member: bool = False,
         with_bin: bool = False,
+        imported: bool = False,
     ) -> BucketId:
         """Create a bucket for an operator, with or without aliases. The account with the id
         `account` becomes its owner, and it counts against that account's quota. With
@@ -214,7 +215,7 @@ class Buckets:
         """
         for name in (global_alias, local_alias.name if local_alias else None):
             if name is not None:
-                check_bucket_name(name, allow_punycode=self._allow_punycode)
+                check_bucket_name(name, allow_punycode=self._allow_punycode, imported=imported)
         if local_alias is not None and Permission.EDIT in local_alias.permissions:
             self.features.require_storable(Feature.EXTENDED_GRANTS)
 
@@ -389,9 +390,11 @@ class Buckets:
 
     # --- aliases
 
-    async def add_alias(self, bucket_id: BucketId, name: str, *, by_member: bool = False) -> None:
+    async def add_alias(
+        self, bucket_id: BucketId, name: str, *, by_member: bool = False, imported: bool = False
+    ) -> None:
         """Add a global alias. Raises InvalidName, or AliasTaken if it points to another bucket."""
-        check_bucket_name(name, allow_punycode=self._allow_punycode)
+        check_bucket_name(name, allow_punycode=self._allow_punycode, imported=imported)
         is_new = False
 
         def check(view: View) -> None:
@@ -436,10 +439,12 @@ class Buckets:
 
         await write_edit(self._tables, edit)
 
-    async def add_local_alias(self, bucket_id: BucketId, access_key_id: str, name: str) -> None:
+    async def add_local_alias(
+        self, bucket_id: BucketId, access_key_id: str, name: str, *, imported: bool = False
+    ) -> None:
         """Add a local alias. Raises InvalidName, or AliasTaken if this key already uses the name
         for another bucket."""
-        check_bucket_name(name, allow_punycode=self._allow_punycode)
+        check_bucket_name(name, allow_punycode=self._allow_punycode, imported=imported)
 
         def edit(view: View, stamp: int) -> list[Update]:
             bucket, key = stored_bucket(view, bucket_id), stored_key(view, access_key_id)

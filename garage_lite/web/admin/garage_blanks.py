@@ -60,11 +60,27 @@ def _role(role: dict[str, Any]) -> Any:
 
 
 def _alias(body: dict[str, Any]) -> Any:
-    return _without(body, ("globalAlias", "localAlias", "accessKeyId"))
+    body = _without(body, ("globalAlias", "localAlias", "accessKeyId"))
+    if body.get("globalAlias") and not body.get("localAlias"):
+        body.pop("accessKeyId", None)  # It only says whose local alias is meant.
+    return body
+
+
+def _new_bucket(body: dict[str, Any]) -> Any:
+    return {name: each for name, each in body.items() if each != []}
+
+
+def _expiring(body: dict[str, Any]) -> Any:
+    """Go sends the first day of the year 1 for a time that is not set."""
+    is_zero = str(body.get("expiration")).startswith("0001-01-01T")
+    return {**body, "expiration": None} if is_zero else body
 
 
 _BY_OPERATION: Final[Mapping[str, Callable[[dict[str, Any]], Any]]] = {
     "AddBucketAlias": _alias,
+    "CreateBucket": _new_bucket,
+    **dict.fromkeys(("CreateKey", "ImportKey", "UpdateKey"), _expiring),
+    **dict.fromkeys(("CreateAdminToken", "UpdateAdminToken"), _expiring),
     "RemoveBucketAlias": _alias,
     "UpdateBucket": lambda body: _changed(body, "websiteAccess", _website),
     "UpdateClusterLayout": lambda body: _changed(body, "roles", _role),

@@ -8,6 +8,7 @@ image:
   # By default, the chart's version followed by -nonroot.
   tag: ""
   pullPolicy: IfNotPresent
+  # The names of Secrets, such as: [regcred]
   pullSecrets: []
 
 # A Secret with these keys:

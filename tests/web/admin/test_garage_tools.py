@@ -68,6 +68,12 @@ async def test_the_zero_values_of_go_clients(port: Port) -> None:
     assert retried["success"] == {HERE.hex(): {"count": 0}}
     key = await done(port, "CreateKey", {"expiration": "2131-01-01 00:00:00 UTC"})
     assert key["expiration"] == "2131-01-01T00:00:00Z"
+    key = await done(port, "CreateKey", {"expiration": "0001-01-01T00:00:00Z"})
+    assert (key["expiration"], key["expired"]) == (None, False)
+    whole = {"globalAlias": "new", "globalAliases": ["new"], "localAliases": []}
+    assert (await done(port, "CreateBucket", whole))["globalAliases"] == ["new"]
+    alias |= {"accessKeyId": key["accessKeyId"]}
+    assert "other" in (await done(port, "AddBucketAlias", alias))["globalAliases"]
 
 
 @pytest.mark.parametrize(

@@ -21,14 +21,17 @@ _RESERVED_SUFFIXES: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-
 _PUNYCODE: Final = "xn--"
 
 
-def check_bucket_name(name: str, *, allow_punycode: bool = False) -> None:
-    """Raise InvalidName, with the violated rule, if `name` is not a valid bucket name."""
-    fault = _bucket_name_violation(name, allow_punycode)
+def check_bucket_name(name: str, *, allow_punycode: bool = False, imported: bool = False) -> None:
+    """Raise InvalidName, with the violated rule, if `name` is not a valid bucket name.
+
+    An `imported` name exists on another server, and only has to follow Garage's looser rules.
+    """
+    fault = _bucket_name_violation(name, allow_punycode, imported)
     if fault:
         raise InvalidName(f"The specified bucket name is not valid: {fault}.")
 
 
-def _bucket_name_violation(name: str, allow_punycode: bool) -> str | None:
+def _bucket_name_violation(name: str, allow_punycode: bool, imported: bool) -> str | None:
     if not 3 <= len(name) <= 63:
         return "it must have 3 to 63 characters"
     if not _BUCKET.fullmatch(name):
@@ -36,13 +39,13 @@ def _bucket_name_violation(name: str, allow_punycode: bool) -> str | None:
             "only a-z, 0-9, '.' and '-' are allowed, and it must begin and end with a letter or "
             "digit"
         )
-    if ".." in name or ".-" in name or "-." in name:
+    if not imported and (".." in name or ".-" in name or "-." in name):
         return "'.' must be between letters or digits"
-    if _IPV4.fullmatch(name):
+    if _IPV4.fullmatch(name) and not (imported and max(map(int, name.split("."))) > 255):
         return "it must not look like an IP address"
     if name.startswith(_PUNYCODE) and not allow_punycode:
         return f"names starting with {_PUNYCODE} are reserved"
-    if name.endswith(_RESERVED_SUFFIXES):
+    if not imported and name.endswith(_RESERVED_SUFFIXES):
         return "its suffix is reserved by S3"
     return None
 

@@ -233,7 +233,7 @@ class ImportJob:
         try:
             return access.catalog.resolve(name).id
         except errors.NoSuchBucket:
-            return await access.buckets.create(global_alias=name)
+            return await access.buckets.create(global_alias=name, imported=True)
 
     async def _enable_versioning(self, bucket_id: BucketId) -> None:
         access = self._context.access

@@ -125,9 +125,9 @@ class GarageTakeover:
             entry = known.entries.get(name if key_id is None else f"{key_id}:{name}")
             try:
                 if entry is None and key_id is None:
-                    await self._buckets.add_alias(bucket_id, name)
+                    await self._buckets.add_alias(bucket_id, name, imported=True)
                 elif entry is None and key_id is not None:
-                    await self._buckets.add_local_alias(bucket_id, key_id, name)
+                    await self._buckets.add_local_alias(bucket_id, key_id, name, imported=True)
             except AliasTaken:
                 notes.add(Kind.CONFLICT, f"Another bucket here has {what}, and keeps it.")
             except InvalidName as error:

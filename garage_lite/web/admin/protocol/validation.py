@@ -105,13 +105,13 @@ def members(kind: Any) -> Mapping[str, Any]:
 
 
 def _intended(name: str, known: Mapping[str, Any], given: Mapping[str, Any]) -> str | None:
-    """Return the missing field that `name` resembles, if there is one."""
+    """Return the missing field that `name` resembles more than any other, if there is one."""
     import difflib  # imported late: only an unknown field needs it
 
-    missing = {each.lower(): each for each in known if given.get(each) is None}
+    names = {each.lower(): each for each in known}
     simple = name[:64].lower().replace("_", "").replace("-", "")
-    close = difflib.get_close_matches(simple, missing, n=1, cutoff=TYPO_SIMILARITY)
-    return missing[close[0]] if close else None
+    close = difflib.get_close_matches(simple, names, n=1, cutoff=TYPO_SIMILARITY)
+    return names[close[0]] if close and given.get(names[close[0]]) is None else None
 
 
 def _object(

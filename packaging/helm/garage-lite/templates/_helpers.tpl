@@ -1,6 +1,8 @@
 {{/* Kubernetes appends up to 16 characters to this name, within a limit of 63. */}}
 {{- define "garage-lite.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-garage-lite" .Release.Name) (contains "garage-lite" .Release.Name) -}}
+{{- /* The name of a Service can't start with a digit. */ -}}
+{{- $name = regexReplaceAll "^([0-9])" $name "s3-${1}" -}}
 {{- if gt (len $name) 47 -}}
 {{- $name = printf "%s-%s" (trunc 38 $name) (sha256sum $name | trunc 8) -}}
 {{- end -}}
@@ -43,11 +45,11 @@ app.kubernetes.io/component: node
 {{/* The size of a volume in bytes. */}}
 {{- define "garage-lite.capacity" -}}
 {{- $size := toString .Values.persistence.size -}}
-{{- if not (regexMatch `^[0-9]+(\.[0-9]+)?[MGT]i?$` $size) -}}
+{{- if not (regexMatch `^[0-9]+(\.[0-9]+)?[MGTP]i?$` $size) -}}
 {{- fail (printf "persistence.size must be a size such as 100Gi, not %s" $size) -}}
 {{- end -}}
-{{- $units := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
-{{- mulf (regexFind "^[0-9.]+" $size) (get $units (regexFind "[MGT]i?$" $size)) | int64 -}}
+{{- $units := dict "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 -}}
+{{- mulf (regexFind "^[0-9.]+" $size) (get $units (regexFind "[MGTP]i?$" $size)) | int64 -}}
 {{- end -}}
 
 {{/* The settings that the pods of the nodes and of the Job share. */}}
@@ -55,12 +57,19 @@ app.kubernetes.io/component: node
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext: {{ toJson .Values.podSecurityContext }}
-imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range .Values.image.pullSecrets }}
+  - {{ kindIs "string" . | ternary (dict "name" .) . | toJson }}
+  {{- else }} []
+  {{- end }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- end -}}
 
 {{- define "garage-lite.container" -}}
+{{- if kindIs "float64" .Values.image.tag -}}
+{{- fail "image.tag must be in quotes, because YAML reads it as a number" -}}
+{{- end -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default (printf "%s-nonroot" .Chart.AppVersion) }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ toJson .Values.securityContext }}

@@ -15,7 +15,7 @@ data:
     {{- if gt $nodes 1 }}
     rpc_public_addr = "{{ $name }}-{{ . }}.{{ include "garage-lite.domain" $ }}:3901"
     {{- end }}
-    {{- $.Values.extraConfig | nindent 4 }}
+    {{- $.Values.extraConfig | default "" | nindent 4 }}
 
     [s3_api]
     api_bind_addr = "[::]:9000"

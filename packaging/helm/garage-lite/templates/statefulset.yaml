@@ -1,5 +1,6 @@
 {{- $name := include "garage-lite.name" . -}}
 {{- $nodes := include "garage-lite.nodes" . | int -}}
+{{- $_ := include "garage-lite.capacity" . -}}{{/* This checks the size. */ -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -93,3 +93,11 @@ def test_generated_keys_have_garages_form() -> None:
     assert re.fullmatch("GK[0-9a-f]{24}", key_id)
     assert re.fullmatch("[0-9a-f]{64}", secret)
     check_access_key(key_id, secret)
+
+
+@pytest.mark.parametrize("name", ["a..b", "a.-b", "x--ol-s3", "1.2.3.400"])
+def test_a_name_that_garage_accepts_can_be_imported(name: str) -> None:
+    check_bucket_name(name, imported=True)
+    for refused, imported in ((name, False), ("1.2.3.4", True), ("../a", True)):
+        with pytest.raises(InvalidName):
+            check_bucket_name(refused, imported=imported)
