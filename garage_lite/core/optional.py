@@ -101,6 +101,30 @@ def sqlite() -> ModuleType | None:
     return sqlite3
 
 
+# --- other libraries
+
+
+@cache
+def library_functions(file: str, *declared: tuple[str, str]) -> tuple[Any, list[Any]] | None:
+    """Return cffi's FFI and some functions of a shared library, each given as (name, C type).
+
+    Return None if the system lacks the library. The first call reads files.
+    """
+    backend = importlib.import_module("_cffi_backend")
+    ffi = backend.FFI()
+    try:
+        library = backend.load_library(file)
+        functions = [library.load_function(ffi.typeof(kind), name) for name, kind in declared]
+    except (OSError, AttributeError):
+        return None
+    _LIBRARIES.append(library)
+    return ffi, functions
+
+
+_LIBRARIES: Final[list[object]] = []
+"""A library is unloaded when its last reference goes."""
+
+
 # --- the C library
 
 

@@ -324,6 +324,8 @@ def _location(
     """
     site, slash, folder = (host or "").strip("/").partition("/")
     written = _NOT_IN_URL.sub(lambda found: quote(found[0]), folder + slash + written)
+    if not site and protocol is None:
+        written = written.lstrip("/")  # The owner has written a path of this site.
     is_in_query = "?" in written and "#" not in written
     target = written + quote_from_bytes(key, safe="/" if is_in_query else _PATH_SAFE)
     if request.query:

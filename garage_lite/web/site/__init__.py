@@ -8,6 +8,6 @@ source         reads the objects for a request
 cached_source  does so through the cache of a cluster node
 encodings      content negotiation for precompressed pages
 variants       chooses a precompressed variant that belongs to the page
-decoding       reads gzip, Zstandard and Brotli's header
+decoding       decodes gzip, Zstandard and Brotli
 error_page     the default error page
 """

@@ -1,24 +1,35 @@
-"""Reads precompressed content in steps of bounded size, and Brotli's header. No I/O.
+"""Decodes precompressed content in steps of bounded size.
 
-Only what every browser decodes is accepted: one gzip member, or one Zstandard frame with a window
-of at most 8 MiB (RFC 9659).
+Only what every browser decodes is accepted: one gzip member, one Zstandard frame with a window of
+at most 8 MiB (RFC 9659), or one Brotli stream, whose window is at most 16 MiB. Brotli needs the
+system's library, which curl needs too.
 """
 
 from __future__ import annotations
 
 import zlib
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Any, Final
 
 import zstandard
 
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.optional import library_functions
 
-BROTLI_HEADER_BYTES: Final = 5
-_GZIP_STEP_BYTES: Final = 64 * KIB
+_STEP_BYTES: Final = 64 * KIB
 _ZSTD_WINDOW_BYTES: Final = 8 * MIB
 _ZSTD_STEP_BYTES: Final = 64
 """The decoder has no limit for its output, and this much input yields at most 2 MiB."""
+BROTLI_LIBRARY: Final = "libbrotlidec.so.1"
+_BROTLI_FUNCTIONS: Final = (
+    ("BrotliDecoderCreateInstance", "void *(*)(void *, void *, void *)"),
+    ("BrotliDecoderDestroyInstance", "void (*)(void *)"),
+    (
+        "BrotliDecoderDecompressStream",
+        "int (*)(void *, size_t *, char **, size_t *, char **, void *)",
+    ),
+)
+_BROTLI_ERROR, _BROTLI_END, _BROTLI_NEEDS_INPUT = 0, 1, 2
 
 
 class Undecodable(Exception):
@@ -37,7 +48,7 @@ class GzipDecoder:
         """Yield the output for the next part of the input. Raises Undecodable."""
         while data:
             try:
-                yield self._state.decompress(data, _GZIP_STEP_BYTES)
+                yield self._state.decompress(data, _STEP_BYTES)
             except zlib.error as error:
                 raise Undecodable from error
             if self._state.unused_data:
@@ -64,27 +75,35 @@ class ZstdDecoder:
                 raise Undecodable
 
 
-class MetaBlock(NamedTuple):
-    size: int
-    """The length of its decoded content."""
-    stored_at: int | None
-    """The offset of its content, if that is not compressed."""
+def brotli_library() -> tuple[Any, list[Any]] | None:
+    """Return what BrotliDecoder needs, if the system has it. The first call reads files."""
+    return library_functions(BROTLI_LIBRARY, *_BROTLI_FUNCTIONS)
 
 
-def first_meta_block(header: bytes) -> MetaBlock | None:
-    """Parse the start of a Brotli stream (RFC 7932, 9.1 and 9.2), unless it has no content."""
-    bits, position = int.from_bytes(header, "little"), 0
+class BrotliDecoder:
+    def __init__(self) -> None:
+        library = brotli_library()
+        assert library is not None, "the caller has checked this"
+        self._ffi, (create, destroy, self._decompress) = library
+        state = create(self._ffi.NULL, self._ffi.NULL, self._ffi.NULL)
+        if not state:
+            raise MemoryError
+        self._state = self._ffi.gc(state, destroy)
+        self.is_complete = False
 
-    def read(count: int) -> int:
-        nonlocal position
-        position += count
-        return (bits >> (position - count)) & ((1 << count) - 1)
-
-    if read(1) and not read(3) and read(3) == 1:  # A large window, which browsers refuse.
-        return None
-    is_last = read(1)
-    if (is_last and read(1)) or (nibbles := read(2) + 4) == 7:
-        return None
-    size = read(4 * nibbles) + 1
-    is_stored = not is_last and read(1)
-    return MetaBlock(size, -(-position // 8) if is_stored else None)
+    def decode(self, data: bytes) -> Iterator[bytes]:
+        """Yield the output for the next part of the input. Raises Undecodable."""
+        ffi = self._ffi
+        source, output = ffi.from_buffer(data), ffi.new("char[]", _STEP_BYTES)
+        unread, next_in = ffi.new("size_t *", len(data)), ffi.new("char **", source)
+        while not self.is_complete:
+            room, next_out = ffi.new("size_t *", _STEP_BYTES), ffi.new("char **", output)
+            result = self._decompress(self._state, unread, next_in, room, next_out, ffi.NULL)
+            if result == _BROTLI_ERROR:
+                raise Undecodable
+            self.is_complete = result == _BROTLI_END
+            yield ffi.unpack(output, _STEP_BYTES - room[0])
+            if result == _BROTLI_NEEDS_INPUT:
+                break
+        if unread[0]:
+            raise Undecodable

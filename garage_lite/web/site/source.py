@@ -38,12 +38,10 @@ class PageSource:
         """Set the body to the bytes [start, end) of the last page, or of one of its variants."""
         await attach_content(reply, self._objects, self._bucket, key, version, start, end)
 
-    async def chunks(
-        self, key: bytes, version: ObjectVersion, start: int = 0, end: int | None = None
-    ) -> AsyncGenerator[bytes]:
-        """Yield the bytes [start, end) of a version. The caller must close the generator."""
-        read, end = HttpResponse(), version.size if end is None else end
-        await attach_content(read, self._objects, self._bucket, key, version, start, end)
+    async def chunks(self, key: bytes, version: ObjectVersion) -> AsyncGenerator[bytes]:
+        """Yield the content of a version. The caller must close the generator."""
+        read = HttpResponse()
+        await attach_content(read, self._objects, self._bucket, key, version, 0, version.size)
         if read.stream is None:
             yield read.body
             return

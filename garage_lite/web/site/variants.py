@@ -1,11 +1,7 @@
 """Chooses a precompressed variant that belongs to the current page.
 
-A gzip or Zstandard variant is decoded and compared with the page, so upload order and clocks do not
-matter. Versions never change, so the result is cached by the ids of both.
-
-There is no decoder for Brotli. Such a variant must declare the page's length and be newer than the
-page, and no other variant that the client accepts may be outdated. An old variant of the same
-length that is uploaded alone after the page is therefore not detected.
+A variant is decoded and compared with the page, so upload order and clocks do not matter. Versions
+never change, so the result is cached by the ids of both.
 """
 
 from __future__ import annotations
@@ -24,11 +20,12 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import Clock
 from garage_lite.web.site.decoding import (
-    BROTLI_HEADER_BYTES,
+    BROTLI_LIBRARY,
+    BrotliDecoder,
     GzipDecoder,
     Undecodable,
     ZstdDecoder,
-    first_meta_block,
+    brotli_library,
 )
 from garage_lite.web.site.encodings import Variant
 from garage_lite.web.site.source import PageSource
@@ -45,7 +42,8 @@ RETRY_US: Final = 60_000_000
 _CACHE_BYTES: Final = 512 * KIB
 _ENTRY_BYTES: Final = 400
 _YIELD_BYTES: Final = 256 * KIB
-_DECODERS: Final[dict[str, type[GzipDecoder | ZstdDecoder]]] = {
+_DECODERS: Final[dict[str, type[BrotliDecoder | GzipDecoder | ZstdDecoder]]] = {
+    "br": BrotliDecoder,
     "gzip": GzipDecoder,
     "zstd": ZstdDecoder,
 }
@@ -53,7 +51,6 @@ _DECODERS: Final[dict[str, type[GzipDecoder | ZstdDecoder]]] = {
 
 class Match(Enum):
     SAME = auto()
-    SAME_LENGTH = auto()
     DIFFERENT = auto()
     UNKNOWN = auto()
 
@@ -78,14 +75,8 @@ class VariantChecker:
         if page.size > PAGE_BYTES_MAX:
             return None
         for variant in variants:
-            match = await self._match(source, key, page, variant)
-            if match is Match.SAME:
+            if await self._match(source, key, page, variant) is Match.SAME:
                 return variant
-            if match is Match.SAME_LENGTH and _is_newer(variant.version, page):
-                others = [one for one in variants if one is not variant]
-                matches = {await self._match(source, key, page, one) for one in others}
-                if matches <= {Match.SAME}:
-                    return variant
         return None
 
     async def _match(
@@ -117,21 +108,18 @@ class VariantChecker:
         return None if is_due else entry.match
 
 
-def _is_newer(version: ObjectVersion, page: ObjectVersion) -> bool:
-    """An import keeps the dates of its source, whatever the order in which it writes."""
-    return version.mtime_ms > page.mtime_ms
-
-
 async def _compare_in_time(
     source: PageSource, key: bytes, page: ObjectVersion, variant: Variant
 ) -> Match:
     # Compression adds little even to random bytes.
     if not 0 < variant.version.size <= page.size + page.size // 64 + 2 * KIB:
         return Match.DIFFERENT
-    compare = _compare_decoded if variant.coding.name in _DECODERS else _compare_brotli
     try:
         async with asyncio.timeout(CHECK_SECONDS_MAX):
-            return await compare(source, key, page, variant)
+            if variant.coding.name == "br" and not await asyncio.to_thread(brotli_library):
+                log.warning("%r is not used, because %s is missing", variant.key, BROTLI_LIBRARY)
+                return Match.DIFFERENT
+            return await _compare_decoded(source, key, page, variant)
     except Undecodable:
         return Match.DIFFERENT
     except (NodeError, TimeoutError) as error:
@@ -156,38 +144,14 @@ async def _compare_decoded(
                     await asyncio.sleep(0)
     if size != page.size or not decoder.is_complete:
         return Match.DIFFERENT
-    return await _compare_digest(source, key, page, digest.digest())
-
-
-async def _compare_brotli(
-    source: PageSource, key: bytes, page: ObjectVersion, variant: Variant
-) -> Match:
-    version = variant.version
-    header = source.chunks(variant.key, version, 0, min(BROTLI_HEADER_BYTES, version.size))
-    block = first_meta_block(b"".join([chunk async for chunk in header]))
-    if block is None or block.size != page.size:
-        return Match.DIFFERENT
-    if block.stored_at is None:
-        return Match.SAME_LENGTH
-    # Encoders store very short pages as they are, followed by one byte that ends the stream.
-    end = block.stored_at + block.size
-    if version.size != end + 1:
-        return Match.DIFFERENT
-    digest = await _md5(source, variant.key, version, block.stored_at, end)
-    return await _compare_digest(source, key, page, digest)
-
-
-async def _compare_digest(source: PageSource, key: bytes, page: ObjectVersion, md5: bytes) -> Match:
-    """The page is read only if its ETag differs, as that of a multipart upload always does."""
-    is_same = md5 == page.etag or md5 == await _md5(source, key, page, 0, page.size)
+    # The page is read only if its ETag differs, as that of a multipart upload always does.
+    is_same = digest.digest() == page.etag or digest.digest() == await _md5(source, key, page)
     return Match.SAME if is_same else Match.DIFFERENT
 
 
-async def _md5(
-    source: PageSource, key: bytes, version: ObjectVersion, start: int, end: int
-) -> bytes:
+async def _md5(source: PageSource, key: bytes, version: ObjectVersion) -> bytes:
     digest = hashlib.md5(usedforsecurity=False)
-    async with aclosing(source.chunks(key, version, start, end)) as chunks:
+    async with aclosing(source.chunks(key, version)) as chunks:
         async for chunk in chunks:
             digest.update(chunk)
             await asyncio.sleep(0)

@@ -100,9 +100,10 @@ def test_the_first_rule_that_fits_decides() -> None:
         ({"host": "example.net/there/", "protocol": "http"}, "http://example.net/there/old/page?q"),
         ({"protocol": "https"}, "https://blog.example.org/old/page?q"),
         ({"replace_key": "new"}, "/new?q"),
-        ({"replace_key": "/new"}, "/%2Fnew?q"),
+        ({"replace_key": "/new"}, "/new?q"),
         ({"replace_prefix": ""}, "/page?q"),
-        ({"replace_prefix": "/evil.example/"}, "/%2Fevil.example/page?q"),
+        ({"replace_prefix": "/evil.example/"}, "/evil.example/page?q"),
+        ({"replace_prefix": "//evil.example/"}, "/evil.example/page?q"),
         ({"host": "example.net", "replace_key": ""}, "//example.net/?q"),
         ({"replace_prefix": "#/"}, "/?q#/page"),
         ({"replace_prefix": "app?v=1#!/"}, "/app?v=1&q#!/page"),
@@ -201,7 +202,7 @@ def test_a_redirect_stays_on_the_site_and_names_the_key(
             assert parts.netloc == "h"
             assert step.location.isascii()
             if raw[1:].startswith(prefix_raw):
-                target = unquote_to_bytes(replaced) + raw[1 + len(prefix_raw) :]
+                target = unquote_to_bytes(replaced.lstrip("/")) + raw[1 + len(prefix_raw) :]
                 assert unquote_to_bytes(step.location) == b"/" + target
 
 

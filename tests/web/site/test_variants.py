@@ -16,8 +16,8 @@ import zstandard
 
 from garage_lite.core.errors import BlockMissing
 from garage_lite.core.limits import MIB
-from garage_lite.web.site import variants
-from garage_lite.web.site.decoding import GzipDecoder, ZstdDecoder, first_meta_block
+from garage_lite.web.site import decoding, variants
+from garage_lite.web.site.decoding import BrotliDecoder, GzipDecoder, ZstdDecoder
 from garage_lite.web.site.source import PageSource
 from tests.web.site.world import SiteWorld
 from tests.web.world import Answer
@@ -26,7 +26,6 @@ OLD, NEW = b"<p>old page</p>" * 20, b"<p>new page</p>" * 20
 BROTLI = {
     OLD: bytes.fromhex("1b2b01f89d07768c7a58e965d64bb8339e7a794b9f30b604212b8b054380aef1e803"),
     NEW: bytes.fromhex("1b2b01f81da7cb78abe753c3f19cddcd9730b7f401298b054380aef14f3b00"),
-    b"old page": b"\x8b\x03\x80old page\x03",
 }
 """The output of the reference encoder."""
 GZIP = {page: gzip.compress(page, mtime=0) for page in (OLD, NEW)}
@@ -55,7 +54,9 @@ async def w(tmp_path: Path) -> AsyncIterator[Site]:
         yield world
 
 
-@pytest.mark.parametrize(("suffix", "name", "of"), [(".gz", "gzip", GZIP), (".zst", "zstd", ZSTD)])
+@pytest.mark.parametrize(
+    ("suffix", "name", "of"), [(".br", "br", BROTLI), (".gz", "gzip", GZIP), (".zst", "zstd", ZSTD)]
+)
 async def test_content_decides_in_any_order(
     w: Site, suffix: str, name: str, of: dict[bytes, bytes]
 ) -> None:
@@ -73,28 +74,20 @@ async def test_content_decides_in_any_order(
         assert await w.sent() == (None, NEW)
 
 
-async def test_brotli_needs_the_length_a_later_date_and_no_outdated_variant(w: Site) -> None:
-    await w.upload("", OLD)
-    await w.upload(".br", BROTLI[OLD])
-    await w.upload(".gz", GZIP[OLD])
-    assert await w.sent() == ("br", BROTLI[OLD])
-    await w.upload("", NEW)
-    assert await w.sent() == (None, NEW)
-    await w.upload(".br", BROTLI[OLD])
-    assert await w.sent() == (None, NEW)
-    await w.upload(".gz", GZIP[NEW])
-    await w.upload(".br", BROTLI[b"old page"])
-    assert await w.sent() == ("gzip", GZIP[NEW])
-    await w.upload("", b"old page")
-    assert await w.sent() == ("br", BROTLI[b"old page"]), "it holds the page itself"
-    await w.upload("", b"new page")
-    await w.upload(".br", BROTLI[b"old page"])
-    assert await w.sent() == (None, b"new page")
+async def test_without_brotlis_library_another_variant_is_used(
+    w: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(decoding, "BROTLI_LIBRARY", "libnot-installed.so.1")
+    for suffix, content in (("", OLD), (".br", BROTLI[OLD]), (".gz", GZIP[OLD])):
+        await w.upload(suffix, content)
+    assert [await w.sent(), await w.sent()] == [("gzip", GZIP[OLD])] * 2
+    assert caplog.text.count("libbrotlidec.so.1 is missing") == 1
 
 
-@pytest.mark.parametrize("header", [b"\x06", b"\x3b", b"\x11\x1e\x00\x00\x00", b"\x0c\x00"])
-def test_brotli_streams_that_declare_no_length(header: bytes) -> None:
-    assert first_meta_block(header) is None
+def test_brotli_is_decoded_in_parts_of_any_size() -> None:
+    decoder = BrotliDecoder()
+    pieces = [piece for byte in BROTLI[NEW] for piece in decoder.decode(bytes([byte]))]
+    assert b"".join(pieces) == NEW and decoder.is_complete
 
 
 async def test_headers_conditions_and_ranges(w: Site) -> None:
@@ -179,6 +172,7 @@ async def test_a_page_of_several_blocks_whose_etag_is_not_its_md5(w: Site) -> No
 def test_decoding_uses_bounded_memory_at_any_ratio() -> None:
     zeros = bytes(16 * MIB)
     cases = {GzipDecoder(): gzip.compress(zeros, 1), ZstdDecoder(): zstandard.compress(zeros)}
+    cases[BrotliDecoder()] = bytes.fromhex("cfffff7f002400e2b14072efff07")
     for decoder, packed in cases.items():
         tracemalloc.start()
         size = sum(map(len, decoder.decode(packed)))
