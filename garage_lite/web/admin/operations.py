@@ -8,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.web.admin.api import Call, Response
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+_SUBJECTS: Final = ("id", "bucketId", "accessKeyId", "globalAlias", "name")
+"""The fields that say what a change concerned. None of them is a secret."""
+
 
 def operation(context: AdminContext, name: str) -> AdminOperation:
     """Look up an operation by name. Raises AdminError if there is none."""
@@ -32,7 +35,22 @@ def operation(context: AdminContext, name: str) -> AdminOperation:
 
 def bound_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
     """Return each operation by name as a function of its parameters, for the RPC port to serve."""
-    return {name: partial(call, context, name) for name in context.operations}
+    return {name: partial(_call_and_log, context, name) for name in context.operations}
+
+
+async def _call_and_log(context: AdminContext, name: str, parameters: Any) -> Any:
+    """Log each change, because a call over RPC has no line in the request log."""
+    response = await call(context, name, parameters)
+    if context.operations[name].audit_text is not None:
+        known = {
+            k: v
+            for each in (response, parameters)
+            if isinstance(each, dict)
+            for k, v in each.items()
+        }
+        subject = "".join(f" {each} {known[each]!r:.80}" for each in _SUBJECTS if known.get(each))
+        log.info("A command or another node has called %s%s", name, subject)
+    return response
 
 
 async def call(context: AdminContext, name: str, parameters: Any) -> Any:

@@ -217,10 +217,11 @@ def admin_requests(s, at):
         "POST", f"{at}/links", {"seconds": 900, "password": "pw"}, key="private"
     )
     path = urlsplit(link["url"]).path
-    s.send(s.expect(403, "key -"), node.s3_port, path)
-    s.send(s.expect(403, "key -", "WrongPassword"), node.s3_port, path, (), "POST", b"password=a")
-    entered = s.send(s.expect(303, "key -"), node.s3_port, path, (), "POST", b"password=pw")
-    s.send(s.expect(200, "key -"), node.s3_port, path + entered.headers["Location"])
+    shared = "key link:site/private"
+    s.send(s.expect(403, shared), node.s3_port, path)
+    s.send(s.expect(403, shared, "WrongPassword"), node.s3_port, path, (), "POST", b"password=a")
+    entered = s.send(s.expect(303, shared), node.s3_port, path, (), "POST", b"password=pw")
+    s.send(s.expect(200, shared), node.s3_port, path + entered.headers["Location"])
     s.secrets += [path.rpartition("/")[2], entered.headers["Location"].rpartition("-")[2]]
 
 
@@ -250,6 +251,7 @@ def session(tmp_path_factory):
         node.asked("ImportKey", old)
         node.asked("UpdateKey?id=old-key", {"expiration": "2020-01-01T00:00:00Z"})
         s.secrets += [key.secret_key, "hunter2"]
+        node.cli("key", "rename", "old-key", "older")
         s3_requests(s, key)
         website_requests(s)
         admin_requests(s, at)
@@ -272,6 +274,10 @@ def test_each_line_says_who_and_from_where(session):
         found.setdefault(address, []).append((int(status), requester, note))
     del found["127.0.0.1"]
     assert found == {address: [one] for address, one in session.expected.items()}
+
+
+def test_a_change_by_a_command_has_a_line(session):
+    assert "has called UpdateKey id 'old-key' accessKeyId 'old-key' name 'older'" in session.log
 
 
 def test_the_log_has_no_secret_no_error_and_no_forged_line(session):
@@ -307,6 +313,14 @@ def test_the_manuals_filter_finds_the_guesses_and_nothing_else(session, tmp_path
         at for at, line in session.expected.items() if line[2] in guesses.split() and at != "-"
     ]
     assert len(wanted) > 15 and sorted(found) == sorted(wanted)
+
+
+def test_the_guess_that_locks_a_login_counts_too(session, tmp_path):
+    require_programs("fail2ban-regex")
+    line = next(each for each in session.log.splitlines() if " WrongPassword " in each)
+    (tmp_path / "log").write_text(line.replace(" 403 ", " 429 ") + "\n")
+    command = ["fail2ban-regex", "--out", "ip", tmp_path / "log", manual_files(tmp_path / "etc")]
+    assert subprocess.check_output(command, text=True).split() == line.split()[-1:]
 
 
 def test_fail2ban_accepts_the_manuals_jail(tmp_path):

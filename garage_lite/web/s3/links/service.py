@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from html import escape
 from typing import Final
+from urllib.parse import quote
 
 from garage_lite.core.errors import AccountQuotaExceeded, DiskFull, QuotaExceeded, StorageFailed
 from garage_lite.core.model.access.settings import Block, blocks
@@ -77,6 +78,8 @@ async def _visit(context: S3Context, exchange: HttpExchange, request: S3Request)
         limiter.failed(address, now_s)
         raise Refusal(404, "links.invalid")
     bucket = context.catalog.bucket_by_id(link.bucket_id)
+    name = next((alias for alias, _ in bucket.aliases.items()), link.bucket[:16])
+    exchange.requester = f"link:{name}/{quote(link.key[:200], errors='replace')}"
     files = Files(context, Principal.of_link(link, client), bucket)
     return Visit(context, exchange, request, _pages(request), link, address, files)
 
