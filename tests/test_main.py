@@ -26,6 +26,13 @@ def test_a_reader_that_leaves_early_gets_no_traceback() -> None:
     assert (done.returncode, done.stderr) == (1, b"")
 
 
+def test_output_to_a_full_disk_gets_no_traceback() -> None:
+    with open("/dev/full", "wb") as full:
+        command = [sys.executable, "-m", "garage_lite", "--help"]
+        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, timeout=30)
+    assert (done.returncode, done.stderr) == (1, b"Error: No space left on device\n")
+
+
 def test_the_exit_code_is_that_of_the_command() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "garage_lite", "no-such-command"], capture_output=True, timeout=30

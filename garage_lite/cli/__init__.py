@@ -12,6 +12,7 @@ and node errors become one `Error: ...` line on stderr and exit code 1.
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from collections.abc import Sequence
@@ -41,7 +42,11 @@ def main(arguments: Sequence[str]) -> int:
     try:
         status = _main(arguments)
         sys.stdout.flush()
-    except BrokenPipeError:
+    except OSError as error:
+        if error.errno not in (errno.EPIPE, errno.ENOSPC):
+            raise
+        if error.errno == errno.ENOSPC:
+            print(f"Error: {error.strerror}", file=sys.stderr)
         # Discard the buffered output, which the interpreter would otherwise try to flush again at
         # exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

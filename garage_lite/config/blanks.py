@@ -12,6 +12,7 @@ from typing import Any, Final
 _MAY_BE_EMPTY: Final = frozenset(
     {"rpc_secret", "admin_token", "metrics_token", "token", "root_domain", "trace_sink"}
     | {"rpc_secret_file", "admin_token_file", "rpc_public_addr_subnet", "metadata_snapshots_dir"}
+    | {"outgoing_proxy", "outgoing_ca_file"}
 )
 _PLACEHOLDER: Final = r"[$<{]"
 """As in ${HOST}, <this node's IP> and {{ host }}."""

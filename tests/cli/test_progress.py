@@ -53,6 +53,14 @@ def test_a_run_of_a_month_prints_few_lines_although_its_connection_keeps_failing
     assert 11 <= len(lines) <= 35 and "100%" in lines[-1]
 
 
+def test_100_percent_waits_for_the_last_block(capsys):
+    reports = [(0, Progress("blocks", done, 17, 10**6, 10**6)) for done in (16, 17)]
+    assert logged(capsys, reports) == [
+        "Copying blocks: 99% (16 of 17, 1.0 MB of 1.0 MB)",
+        "Copying blocks: 100% (17 of 17, 1.0 MB of 1.0 MB)",
+    ]
+
+
 def test_an_older_nodes_count_of_bytes_is_left_out():
     assert progress_text(Progress("blocks", 12, 12)) == "Copying blocks: 100% (12 of 12)"
 

@@ -15,7 +15,7 @@ from garage_lite.cli.shell import connect
 from garage_lite.config import Config
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.server import main as server_module
-from tests.cli.conftest import KEY, SECRET, FakeNode
+from tests.cli.conftest import KEY, SECRET, Cli, FakeNode
 
 NO_ENVIRONMENT = ("CONFIG_FILE", "RPC_HOST", "RPC_SECRET", "RPC_SECRET_FILE")
 
@@ -191,3 +191,8 @@ def test_server(
     }
     assert main(["-c", file, "server", "--default-access-key"]) == 7
     assert started[-1][1]["default_bucket"] is None
+
+
+def test_an_argument_that_is_not_utf8_is_refused(node: FakeNode, cli: Cli) -> None:
+    assert cli("key", "create", "bad\udcff") == (1, "", "Error: An argument is not valid UTF-8.\n")
+    assert not node.asked

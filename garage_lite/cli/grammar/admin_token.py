@@ -5,7 +5,7 @@ from typing import Final
 from garage_lite.cli.grammar.arguments import EXPIRES_IN, NEVER_EXPIRES, YES
 from garage_lite.cli.shell.command import Positional, command, flag, value_option
 
-_TOKEN: Final = Positional("TOKEN", "Token: id, name or unique prefix", kind="token")
+_TOKEN: Final = Positional("TOKEN", "Token: name, id or id prefix", kind="token")
 _SCOPE: Final = value_option("--scope", "NAMES", "Allowed API endpoints, separated by commas, or *")
 
 COMMANDS: Final = (

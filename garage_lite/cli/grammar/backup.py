@@ -93,7 +93,7 @@ COMMANDS: Final = (
     ),
     command(
         "backup restore-files",
-        "Restore a file, a folder or a bucket into the running node",
+        "Restore a file, a folder or a bucket from a scheduled backup into the running node",
         _DESTINATION,
         Positional("BUCKET", "A bucket's name or id in the backup"),
         value_option("--key", "KEY", "Restore only this object"),

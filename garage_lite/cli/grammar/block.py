@@ -16,7 +16,7 @@ COMMANDS: Final = (
     command(
         "block info",
         "Show a block's references",
-        Positional("HASH", "Block hash, or a unique prefix"),
+        Positional("HASH", "Block hash, or a unique prefix of at least 4 digits"),
         shows=True,
         examples=("9c4d07e1",),
         run="remote.blocks:block_info",

@@ -7,7 +7,7 @@ from garage_lite.cli.shell.command import Option, Positional, command, flag, val
 
 _LOCAL: Final = value_option("--local", "KEY", "Use a local alias of this access key", kind="key")
 _KEY: Final = Option(
-    ("--key",), "Access key: id, name or unique prefix", "KEY", required=True, kind="key"
+    ("--key",), "Access key: name, id or id prefix", "KEY", required=True, kind="key"
 )
 _PERMISSIONS: Final = (
     _KEY,

@@ -5,7 +5,7 @@ from typing import Final
 from garage_lite.cli.grammar.arguments import EXPIRES_IN, NEVER_EXPIRES, POLICY_CHANGE, YES
 from garage_lite.cli.shell.command import Option, Positional, command, flag, value_option
 
-_KEY: Final = Positional("KEY", "Access key: id, name or unique prefix", kind="key")
+_KEY: Final = Positional("KEY", "Access key: name, id or id prefix", kind="key")
 _CREATE_BUCKET: Final = flag("--create-bucket", "Permission to create buckets through the S3 API")
 _ACCOUNT: Final = value_option("--account", "NAME", "Give the key the rights of this account")
 

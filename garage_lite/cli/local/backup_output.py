@@ -31,6 +31,12 @@ _PHASES: Final = {
 }
 
 
+def _percent(progress: Progress) -> int | None:
+    """The last blocks may add next to no bytes, and 100% waits for them."""
+    is_unfinished = progress.done < progress.total
+    return 99 if progress.percent == 100 and is_unfinished else progress.percent
+
+
 def progress_text(progress: Progress) -> str:
     text = _PHASES.get(progress.phase, progress.phase)
     if progress.percent is None:
@@ -39,7 +45,7 @@ def progress_text(progress: Progress) -> str:
     counts = f"{progress.done} of {progress.total}" if progress.total else ""
     # An older node reports no total size, and does not count the blocks that it is still writing.
     amount = "" if progress.phase == "blocks" and not progress.total_size else amount_text(progress)
-    return f"{text}: {progress.percent}% ({', '.join(filter(None, (counts, amount)))})"
+    return f"{text}: {_percent(progress)}% ({', '.join(filter(None, (counts, amount)))})"
 
 
 @contextlib.contextmanager
@@ -54,7 +60,7 @@ def showing_progress(host: Host, *, estimate: bool = True) -> Iterator[Callable[
         nonlocal shown, due_s
         now_s = host.clock.monotonic_us() / 1e6
         meter.update(progress, now_s)
-        step = progress.phase, progress.percent == 100
+        step = progress.phase, _percent(progress) == 100
         if step == shown and now_s < due_s:
             return
         shown, due_s = step, now_s + _REDRAW_SECONDS
@@ -64,7 +70,7 @@ def showing_progress(host: Host, *, estimate: bool = True) -> Iterator[Callable[
             return
         if progress.percent is None and not log.has_shown(progress.phase):
             text = progress_text(Progress(progress.phase))  # Its first bytes would pass for all.
-        if log.accepts(text, progress.phase, progress.percent, now_s):
+        if log.accepts(text, progress.phase, _percent(progress), now_s):
             print(text, file=sys.stderr, flush=True)
 
     try:

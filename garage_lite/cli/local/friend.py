@@ -52,7 +52,7 @@ def _space(text: str | None) -> int:
 async def invite(context: Context, api: Api) -> None:
     values = context.values
     if values["quiet"] and context.json.is_wanted:
-        raise CommandFailed("Pass only one of --quiet and --json.")
+        raise CommandFailed("Please specify only --quiet or --json")
     if values["space"] is None:
         advice = f" {offer_text(found, 200 * 10**9)}" if (found := await estimate(api)) else ""
         raise CommandFailed(

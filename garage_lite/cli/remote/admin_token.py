@@ -42,7 +42,7 @@ async def info(context: Context, api: Api) -> None:
 
 async def create(context: Context, api: Api) -> None:
     if context.values["quiet"] and context.json.is_wanted:
-        raise CommandFailed("Give either --quiet or --json.")
+        raise CommandFailed("Please specify only --quiet or --json")
     body: UpdateAdminTokenRequestBody = {}
     add_expiry(context, body)
     if context.values["name"] is not None:

@@ -460,6 +460,8 @@ async def website(context: Context, api: Api) -> None:
     switches = values["single_page"] + values["no_single_page"]
     if switches and switches + values["deny"] > 1:
         raise CommandFailed("Specify only one of --single-page, --no-single-page and --deny")
+    if switches and others and not values["allow"]:
+        raise CommandFailed("Add --allow to change the index or the error document")
     if values["allow"] == values["deny"] and (others or not (body or switches)):
         raise CommandFailed("You must specify exactly one flag, either --allow or --deny")
     bucket = await api.find_bucket(values["bucket"])

@@ -69,6 +69,8 @@ class Api:
 
         try:
             return await self._call(operation, {} if parameters is None else parameters, seconds)
+        except UnicodeEncodeError:
+            raise CommandFailed("An argument is not valid UTF-8.") from None
         except PeerFailed as error:
             is_missing = error.code == "NoSuchEndpoint" and not verbatim
             message = missing_operation(operation) if is_missing else error.message

@@ -73,7 +73,7 @@ def _new_bucket(body: dict[str, Any]) -> Any:
 def _expiring(body: dict[str, Any]) -> Any:
     """Go sends the first day of the year 1 for a time that is not set."""
     is_zero = str(body.get("expiration")).startswith("0001-01-01T")
-    return {**body, "expiration": None} if is_zero else body
+    return _without({**body, "expiration": None} if is_zero else body, ("account",))
 
 
 _BY_OPERATION: Final[Mapping[str, Callable[[dict[str, Any]], Any]]] = {

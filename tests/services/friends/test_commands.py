@@ -112,6 +112,7 @@ def test_the_first_copy_is_carried_over_and_an_earlier_state_is_chosen(machines)
     assert "intact" in guest.cli("backup", "verify", "friend:ben")
 
     code = guest.cli("friend", "recovery-code", "ben").strip()
+    assert json.loads(guest.cli("friend", "recovery-code", "ben", "--json"))["recoveryCode"] == code
 
     async def first_root_s():
         async with recovery.connected(codes.decode_recovery(code), ENTROPY) as backend:

@@ -70,6 +70,8 @@ async def test_the_zero_values_of_go_clients(port: Port) -> None:
     assert key["expiration"] == "2131-01-01T00:00:00Z"
     key = await done(port, "CreateKey", {"expiration": "0001-01-01T00:00:00Z"})
     assert (key["expiration"], key["expired"]) == (None, False)
+    assert "account" not in await done(port, "CreateKey", {"account": "", "allow": []})
+    assert await done(port, "ListBuckets?limit=&offset=", method="GET")
     whole = {"globalAlias": "new", "globalAliases": ["new"], "localAliases": []}
     assert (await done(port, "CreateBucket", whole))["globalAliases"] == ["new"]
     alias |= {"accessKeyId": key["accessKeyId"]}

@@ -100,7 +100,7 @@ async def list_buckets_info(
 def page_of_buckets(buckets: Sequence[Bucket], request: ListBucketsParameters) -> list[Bucket]:
     """Apply a request's `offset` and `limit` to buckets that are sorted by id."""
     offset, limit = request.get("offset"), request.get("limit")
-    start = b"" if offset is None else bucket_id(offset)
+    start = bucket_id(offset) if offset else b""
     return [bucket for bucket in buckets if bucket.id >= start][:limit]
 
 

@@ -63,6 +63,8 @@ def from_query(value: Any, kind: Any) -> Any:
         kinds = [each for each, _ in _alternatives(member)]
         if bool in kinds:
             converted[name] = _FLAGS.get(text, text)
+        elif int in kinds and not text:
+            converted[name] = None
         elif int in kinds and text.isascii() and text.isdecimal() and len(text) < 19:
             converted[name] = int(text)
     return converted
@@ -79,6 +81,8 @@ def without_extra_fields(value: Any, kind: Any, removed: list[str]) -> Any:
             return [without_extra_fields(item, get_args(each)[0], removed) for item in value]
         if isinstance(value, dict) and is_typeddict(each):
             return _without_extra_members(value, members(each), removed)
+        if value == [] and is_typeddict(each):
+            return {}  # PHP writes an empty object in this way.
     return value
 
 
@@ -152,6 +156,8 @@ def _checked(value: Any, kind: Any, name: str) -> Any:
     """Return the checked value of the field `name`. Raises Malformed."""
     choices = [(each, marks) for each, marks in _alternatives(kind) if each is not NoneType]
     for each, marks in choices:
+        if UNCHECKED in marks and _has_surrogate(value):
+            raise Malformed(f"the field `{name}` must be in valid Unicode")
         if UNCHECKED in marks or each is object:
             return value
         if is_typeddict(each) and (isinstance(value, dict) or len(choices) == 1):
@@ -161,6 +167,20 @@ def _checked(value: Any, kind: Any, name: str) -> Any:
     wanted = " or ".join(_description(each, marks) for each, marks in choices)
     subject = name if " " in name else f"the field `{name}`"
     raise Malformed(f"{subject} must be {wanted}")
+
+
+def _has_surrogate(value: Any) -> bool:
+    """Return whether any string in a JSON value has a lone surrogate, which can't be encoded."""
+    unvisited = [value]
+    while unvisited:
+        match unvisited.pop():
+            case str(text) if any("\ud800" <= char <= "\udfff" for char in text):
+                return True
+            case dict(entries):
+                unvisited += [*entries, *entries.values()]
+            case list(items):
+                unvisited += items
+    return False
 
 
 class _WrongType(Exception):
@@ -179,7 +199,7 @@ def _matching(value: Any, kind: Any, marks: tuple[Any, ...], name: str) -> Any:
             for key, each in value.items()
         }
     if kind is str and isinstance(value, str):
-        if len(value) > TEXT_CHARS_MAX or any("\ud800" <= char <= "\udfff" for char in value):
+        if len(value) > TEXT_CHARS_MAX or _has_surrogate(value):
             raise Malformed(
                 f"the field `{name}` must be a string of reasonable length, in valid Unicode"
             )

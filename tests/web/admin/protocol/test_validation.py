@@ -44,6 +44,7 @@ def test_valid_fields_stay_and_null_ones_go(fields):
         ({"name": None}, "the request is missing the field `name`"),
         ({"name": 1}, "the field `name` must be a string"),
         ({"name": "\ud800"}, "in valid Unicode"),
+        ({"rules": [{"a": ["\ud800"]}]}, "the field `rules` must be in valid Unicode"),
         ({"name": "x" * 70_000}, "of reasonable length"),
         ({"neverExpires": 1}, "the field `neverExpires` must be true or false"),
         ({"limit": -1}, "must be a whole number from 0 to"),
