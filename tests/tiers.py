@@ -257,6 +257,8 @@ SELECTION: Final = (
     "tests/services/certificates/test_pebble.py::test_http_01_on_a_box",
     "tests/updates/test_update.py::test_the_old_version_comes_back_where_the_new_one_ends",
     "tests/web/console/test_host_names.py",
+    "tests/web/http/test_access_log.py::test_each_line_says_who_and_from_where",
+    "tests/web/http/test_access_log.py::test_the_manuals_filter_finds_the_guesses_and_nothing_else",
     "tests/web/console/objects/test_jobs.py::test_a_job_goes_on_after_a_kill_without_a_visit",
     "tests/web/console/objects/test_rename_rights.py",
     "tests/sim/cases/test_rename.py::test_a_power_cut_at_every_step[versioned]",

@@ -85,10 +85,16 @@ class Browser(SimpleNamespace):
 async def browser(lone: Lone, tmp_path: Path) -> AsyncIterator[Browser]:
     ran: list[str] = []
 
-    async def note(name: str, context: Any, fields: Any) -> None:
-        ran.append(name)
+    def stand_in(declared: Any) -> Any:
+        async def note(context: Any, request: Any) -> None:
+            ran.append(declared.name)
 
-    noting = {name: replace(each, run=partial(note, name)) for name, each in OPERATIONS.items()}
+        if declared.query == ("id",):
+            return replace(declared, run=note)
+        without_parameters = type(declared.signature)(declared.name, "Operation[None, None]")
+        return replace(declared, signature=without_parameters, run=note)
+
+    noting = {name: stand_in(each) for name, each in OPERATIONS.items()}
     admin = replace(lone.context, operations=noting)
     console = Console(LocalFiles(), str(tmp_path), SystemClock(), SystemEntropy(), OriginCheck([]))
     port = await open_port(partial(serve, console), "127.0.0.1:0")
@@ -97,7 +103,7 @@ async def browser(lone: Lone, tmp_path: Path) -> AsyncIterator[Browser]:
 
         async def ask(method: str, path: str, password: str = "") -> tuple[int, Any]:
             headers = {"X-Garage-Lite": "1", "X-Garage-Lite-Password": password}
-            query = {"node": "self"}
+            query = {"node": "self", "id": "x"}
             async with client.request(method, path, params=query, headers=headers) as response:
                 return response.status, await response.json()
 
