@@ -89,7 +89,7 @@ async def browser(lone: Lone, tmp_path: Path) -> AsyncIterator[Browser]:
         async def note(context: Any, request: Any) -> None:
             ran.append(declared.name)
 
-        if declared.query == ("id",):
+        if declared.query == ("id",) or declared.bearer_member:
             return replace(declared, run=note)
         without_parameters = type(declared.signature)(declared.name, "Operation[None, None]")
         return replace(declared, signature=without_parameters, run=note)
