@@ -36,6 +36,8 @@ _SCHEMA: Final = (
     "CREATE TABLE cache.state (name PRIMARY KEY, value)",
     "CREATE TABLE cache.metadata (name PRIMARY KEY, value)",
 )
+_MARKS: Final = ("user_version", "application_id")
+"""The fields of the header that hold VERSION and the checksum of the schema."""
 _WAL_BYTES: Final = 4 * MIB
 
 
@@ -146,7 +148,8 @@ class Cache:
         db.execute("PRAGMA busy_timeout = 1000")
         try:
             db.execute("ATTACH ? AS cache", [address])
-            if db.execute("PRAGMA cache.user_version").fetchall() == [(VERSION,)]:
+            marks = [db.execute(f"PRAGMA cache.{name}").fetchall() for name in _MARKS]
+            if marks == [[(VERSION,)], [(self._schema_checksum(),)]]:
                 self.is_new = False
                 return True
             db.execute("DETACH cache")
@@ -165,6 +168,11 @@ class Cache:
         db.execute("ATTACH ? AS cache", [address])
         return True
 
+    def _schema_checksum(self) -> int:
+        """SQLite does not notice a damaged name in the schema, until a statement needs it."""
+        rows = self.scratch.db.execute("SELECT CAST(sql AS BLOB) FROM cache.sqlite_master")
+        return int.from_bytes(blake3(repr(rows.fetchall()).encode()).digest(4), signed=True)
+
     def _log_changes(self) -> None:
         for setting in ("synchronous = NORMAL", f"journal_size_limit = {_WAL_BYTES}"):
             self.scratch.db.execute(f"PRAGMA cache.{setting}").fetchall()
@@ -175,6 +183,7 @@ class Cache:
         def publish() -> None:
             self._log_changes()
             self.scratch.db.execute("PRAGMA cache.journal_mode = WAL").fetchall()
+            self.scratch.db.execute(f"PRAGMA cache.application_id = {self._schema_checksum()}")
             self.scratch.db.execute(f"PRAGMA cache.user_version = {VERSION}")
 
         if self._is_building:
