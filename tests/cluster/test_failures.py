@@ -119,7 +119,7 @@ def test_a_card_died_and_the_recovery_kit_brings_the_node_back(
     assert list(broken.asked("GetNodeInfo?node=self")["success"]) == [identifier]
     cluster.until(lambda: broken.connections() == 2)
     cluster.until(lambda: trouble(first, "node_off") is None)
-    with pytest.raises(AssertionError, match="another node is running"):
+    with pytest.raises(AssertionError, match="The node is running on"):
         broken.cli("recovery-kit", "restore", str(kit))
     # The node fetches its rows from both peers, and reports that it is recovering until then.
     cluster.until(lambda: not is_recovering(broken), MOVED_SECONDS_MAX)
