@@ -71,6 +71,7 @@ PARAMETERS = {
 }
 OWN_PARAMETERS: dict[str, dict[str, Any]] = {
     "GetKeyInfo": {"id": catalog.WIDE_KEY},
+    "GetKeyLastUse": {"id": catalog.WIDE_KEY},
     "GetAdminTokenInfo": {"search": "key-0"},
 }
 ARGUMENTS = {"BUCKET": NAME, "KEY": catalog.MEMBER_KEY, "NAME": "member", "TOKEN": "key-0"}
@@ -171,6 +172,8 @@ def pages(admin: AdminContext, node: Node) -> dict[str, Work]:
 
     def request(path: str, is_member: bool) -> RequestContext:
         sent = make_mocked_request("GET", path, {"Host": "localhost"})
+        sent.transport.is_closing.return_value = False
+        sent.protocol.raw_transport = None
         account = admin.catalog.account(catalog.MEMBER.id) if is_member else None
         session: Any = SimpleNamespace(id="", account="", is_remembered=False, digest="")
         return RequestContext(console, sent, {"bucket": BUCKET, "job": ""}, session, account)
@@ -199,7 +202,8 @@ async def s3_request(service: S3Service, admin: AdminContext, path: str, key: st
     sent = make_mocked_request("GET", path, headers)
     exchange: Any = SimpleNamespace(
         **{"method": "GET", "target": path, "headers": sent.headers, "payload": sent.content},
-        **{"request_id": "1", "protocol": None, "send_continue": None},
+        requester="-",
+        **{"request_id": "1", "address": "127.0.0.1", "protocol": None, "send_continue": None},
     )
     response = await service.handle(exchange)
     assert NAME.encode() in response.body
