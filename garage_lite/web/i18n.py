@@ -25,10 +25,10 @@ _WANTED: Final = re.compile(r"\s*([A-Za-z]{2,3})(?:-[\w-]+)?\s*(?:;\s*q=([\d.]+)
 
 
 @cache
-def texts(language: str) -> Mapping[str, str]:
-    """Return all messages of a language, by key."""
+def texts(language: str, file: str = "*") -> Mapping[str, str]:
+    """Return all messages of a language by key, or those of one file. All take 0.6 MB."""
     found: dict[str, str] = {}
-    for path in sorted((DIRECTORY / language).glob("*.json")):
+    for path in sorted((DIRECTORY / language).glob(f"{file}.json")):
         found |= json.loads(path.read_text(encoding="utf-8"))
     return found
 
@@ -36,7 +36,15 @@ def texts(language: str) -> Mapping[str, str]:
 def translate(language: str, key: str, **values: object) -> str:
     """Return the message for `key` with its placeholders filled. Raises KeyError if it is
     unknown."""
-    known = texts(language)
+    return _filled(texts(language), language, key, values)
+
+
+def english(file: str, key: str, **values: object) -> str:
+    """Like `translate`, for a node whose console may be unused. It loads only one file."""
+    return _filled(texts("en", file), "en", key, values)
+
+
+def _filled(known: Mapping[str, str], language: str, key: str, values: dict[str, object]) -> str:
     if f"{key}.other" in known:
         key += ".one" if is_singular(language, values["n"]) else ".other"
     values = translated_values(language, values)

@@ -23,13 +23,6 @@ class SetPublicEndpointRequest(TypedDict):
     """A URL without a path, or an empty string to remove the address"""
 
 
-class GetClusterStatusParameters(TypedDict, total=False):
-    """The query of GetClusterStatus."""
-
-    details: bool
-    """Garage Lite: include details that Garage does not report"""
-
-
 class NodeAssignedRole(TypedDict):
     """The role of a node."""
 

@@ -69,3 +69,20 @@ class ErrorResponse(ErrorDescription):
     """S3 region of the cluster"""
     path: str
     """Request path"""
+
+
+# Health checks run `status` all day. Its requests are here, so that they load no other types.
+
+
+class GetClusterStatusParameters(TypedDict, total=False):
+    """The query of GetClusterStatus."""
+
+    details: bool
+    """Garage Lite: include details that Garage does not report"""
+
+
+class GetClusterLayoutParameters(TypedDict, total=False):
+    """The query of GetClusterLayout."""
+
+    details: bool
+    """Garage Lite: include the layout's fault tolerance, and warnings about its zone names"""

@@ -6,13 +6,6 @@ from garage_lite.web.admin.api.cluster import NodeAssignedRole
 from garage_lite.web.admin.api.common import Count
 
 
-class GetClusterLayoutParameters(TypedDict, total=False):
-    """The query of GetClusterLayout."""
-
-    details: bool
-    """Garage Lite: include the layout's fault tolerance, and warnings about its zone names"""
-
-
 class LayoutNodeRole(NodeAssignedRole):
     """The role of a node in the layout."""
 

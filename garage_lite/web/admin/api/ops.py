@@ -21,6 +21,7 @@ if TYPE_CHECKING:
         certificates,
         cluster,
         cluster_keys,
+        common,
         disks,
         dynamic_dns,
         friends,
@@ -256,7 +257,7 @@ RemoveBucketAlias: Operation[buckets.BucketAliasRequest, buckets.RemoveBucketAli
 
 # --- Cluster
 
-GetClusterStatus: Operation[cluster.GetClusterStatusParameters, cluster.GetClusterStatusResponse]
+GetClusterStatus: Operation[common.GetClusterStatusParameters, cluster.GetClusterStatusResponse]
 """Get the status of all nodes"""
 GetClusterHealth: Operation[None, health.GetClusterHealthResponse]
 """Get the health of the cluster"""
@@ -281,7 +282,7 @@ GetClusterStatistics: Operation[None, cluster.GetClusterStatisticsResponse]
 
 # --- Cluster layout
 
-GetClusterLayout: Operation[layout.GetClusterLayoutParameters, layout.GetClusterLayoutResponse]
+GetClusterLayout: Operation[common.GetClusterLayoutParameters, layout.GetClusterLayoutResponse]
 """Get the current layout and the staged changes"""
 GetClusterLayoutHistory: Operation[None, layout.GetClusterLayoutHistoryResponse]
 """Get the history of layout versions"""

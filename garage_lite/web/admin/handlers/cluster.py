@@ -17,12 +17,12 @@ from garage_lite.web.admin.protocol.operation import reads
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.cluster import (
-        GetClusterStatusParameters,
         GetClusterStatusResponse,
         NodeReport,
         NodeResp,
         NodeSpace,
     )
+    from garage_lite.web.admin.api.common import GetClusterStatusParameters
     from garage_lite.web.admin.api.node import LocalSetNodeStorageLimitResponse
 
 Disk = Literal["dataPartition", "metadataPartition"]

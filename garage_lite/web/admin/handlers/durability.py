@@ -11,7 +11,7 @@ from garage_lite.core.layout.durability import durability
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
 from garage_lite.core.quorum import Consistency
-from garage_lite.web.i18n import translate
+from garage_lite.web.i18n import english, translate
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import FileSystemWarning
@@ -67,7 +67,7 @@ def file_system_json(warning: file_systems.FileSystemWarning) -> FileSystemWarni
 def file_system_text(warning: FileSystemWarning) -> str:
     """Describe a result of `file_system_json`."""
     paths, name = ", ".join(warning["paths"]), warning["fileSystem"]
-    return translate("en", f"file_system.{warning['risk']}", paths=paths, fileSystem=name)
+    return english("health", f"file_system.{warning['risk']}", paths=paths, fileSystem=name)
 
 
 def zone_warning_text(warning: ZoneWarning, language: str = "en") -> str:

@@ -29,6 +29,7 @@ from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.cluster import NodeAssignedRole
+    from garage_lite.web.admin.api.common import GetClusterLayoutParameters
     from garage_lite.web.admin.api.layout import (
         ApplyClusterLayoutRequest,
         ApplyClusterLayoutResponse,
@@ -37,7 +38,6 @@ if TYPE_CHECKING:
         ClusterLayoutVersion,
         ComputationStat,
         GetClusterLayoutHistoryResponse,
-        GetClusterLayoutParameters,
         GetClusterLayoutResponse,
         LayoutNodeRole,
         LayoutParameters,
