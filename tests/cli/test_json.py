@@ -67,4 +67,5 @@ def test_the_json_of_each_loads_and_leaves_the_exit_code_alone(node, capsys, tmp
         assert printed.out, (line, printed.err)
         assert isinstance(json.loads(printed.out), dict | list), line
         assert code == run(line)[0], line
+        assert name not in ("status", "troubles") or not printed.err, "warnings are in the JSON"
         assert key["secretAccessKey"] not in printed.out or name == "key export-env"

@@ -51,7 +51,8 @@ async def troubles(context: Context, api: Api) -> int:
         await api.call(ops.GetClusterHealth()),
     )
     context.json.show({"troubles": found, "health": health})
-    print_file_system_warnings(found)
+    if not context.json.is_wanted:  # The result has them.
+        print_file_system_warnings(found)
     remarks = _remarks(found)
     if "notices" not in found:  # the node runs a release that reports none
         remarks += await _remarks_from_status(api, health)

@@ -46,6 +46,8 @@ async def status(context: Context, api: Api) -> None:
         if node["id"] in queues:
             node["resyncQueueLen"] = queues[node["id"]]
     context.json.show({"status": cluster, "layout": layout, "troubles": troubles})
+    if context.json.is_wanted:
+        return  # The result has the warnings too.
     staged = {c["id"] for c in layout["stagedRoleChanges"] if not c.get("remove")}
     up = [node for node in cluster["nodes"] if node["isUp"]]
     down = [
