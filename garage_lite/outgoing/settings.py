@@ -69,10 +69,11 @@ def parse_proxy(text: str, default_port: int = 80) -> Proxy:
 
     The password may be percent-encoded, or written as it is if it has no percent sign.
     """
-    scheme, rest = re.fullmatch(r"(?s)(?:(\w+)://)?(.*)", text.strip()).groups("http")  # type: ignore[union-attr]
-    if scheme.lower() != "http":
+    text = text.strip()
+    scheme = re.match(r"(\w+)://", text)
+    if scheme and scheme[1].lower() != "http":
         raise ValueError(f"{_PROXY_FORM}; SOCKS and TLS to the proxy are not supported")
-    login, _, address = rest.rpartition("@")
+    login, _, address = text[scheme.end() if scheme else 0 :].rpartition("@")
     try:
         parts = urlsplit(f"//{address.removesuffix('/')}")
         host, port = parts.hostname or "", default_port if parts.port is None else parts.port
