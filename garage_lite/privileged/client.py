@@ -33,7 +33,8 @@ class PrivilegedClient:
             reader, writer = await asyncio.open_unix_connection(self.path, limit=RESPONSE_BYTES_MAX)
         except OSError as error:
             raise Refused(
-                "absent", f"can't connect to the privileged helper at {self.path}: {error.strerror}"
+                "absent",
+                f"can't connect to the privileged service at {self.path}: {error.strerror}",
             ) from error
         extra_seconds = CHECK_SECONDS_MAX if operation == "check_file_system" else 0
         try:
@@ -45,7 +46,7 @@ class PrivilegedClient:
             raise Refused("failed", f"{operation} timed out") from error
         except (OSError, ValueError) as error:  # ValueError: the line exceeds the limit
             raise Refused(
-                "failed", f"the connection to the privileged helper was lost: {error}"
+                "failed", f"the connection to the privileged service was lost: {error}"
             ) from error
         finally:
             writer.close()

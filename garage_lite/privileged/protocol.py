@@ -37,7 +37,7 @@ CHECK_SECONDS_MAX: Final = 6 * 3600
 
 
 class Refused(NodeError):
-    """The privileged helper could not complete the request."""
+    """The privileged service could not complete the request."""
 
     def __init__(self, code: str, why: str = "") -> None:
         """`code` is a keyword for which the console has a message. `why` is the detail for the
@@ -221,5 +221,5 @@ def read_response(line: bytes) -> Any:
             case {"refused": str() as code, "why": str() as why}:
                 raise Refused(code, why)
     except (ValueError, RecursionError) as error:
-        raise Refused("failed", "the privileged helper's response can't be read") from error
-    raise Refused("failed", "the privileged helper's response is malformed")
+        raise Refused("failed", "the privileged service's response can't be read") from error
+    raise Refused("failed", "the privileged service's response is malformed")

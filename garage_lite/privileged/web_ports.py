@@ -33,7 +33,7 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
         except OSError as error:
             raise Refused(
                 "absent",
-                f"can't connect to the privileged helper at {service_path}: {error.strerror}",
+                f"can't connect to the privileged service at {service_path}: {error.strerror}",
             ) from error
         try:
             with _new_socket(host) as wanted, connection.makefile("rb") as lines:
@@ -43,7 +43,7 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
                 wanted.listen()
                 return wanted.detach()
         except OSError as error:
-            raise Refused("failed", f"the privileged helper did not bind it: {error}") from error
+            raise Refused("failed", f"the privileged service did not bind it: {error}") from error
 
 
 def _new_socket(host: str) -> socket.socket:

@@ -1,4 +1,4 @@
-"""Tests that a real node with only a join string joins the cluster of the node that invited it."""
+"""Tests that a real node with only an invitation joins the cluster of the node that invited it."""
 
 from __future__ import annotations
 

@@ -103,7 +103,7 @@ def test_join_says_what_is_wrong(tmp_path: Path, capsys: pytest.CaptureFixture[s
     nowhere = Invitation(NodeId(b"n" * 32), b"s" * 16, (TcpAddress("127.0.0.1", 1),), 0)
     for text, secret, message in (
         ("GL1", "", "has a typo"),
-        ("hello", "", "not a join string"),
+        ("hello", "", "not an invitation"),
         (encode(nowhere), f'rpc_secret = "{"5e" * 32}"', "already belongs to a cluster"),
         (encode(nowhere), "", "can't reach the node at 127.0.0.1:1"),
         (encode(nowhere), "", "the invitation has only local addresses"),

@@ -3,7 +3,7 @@
 target      the definition of a target
 s3          signatures, aws-chunked bodies, forms, POST policies and XML
 policies    bucket policies and their wildcards
-wire        RPC frames and chunks, DNS and join strings
+wire        RPC frames and chunks, DNS and invitations
 storage     WAL and pack records
 backup      the root, packs and tables of a backup
 run         the command that fuzzes them

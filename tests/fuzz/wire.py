@@ -117,7 +117,7 @@ def _datagrams():
     yield b"\0\0\0\0\0\2\0\0\0\0\0\0\3box\5local\0\0\1\0\1\xc0\x0c\0\xff\x80\1"  # with a pointer
 
 
-# --- join strings: the text, or a body that gets a valid checksum
+# --- invitations: the text, or a body that gets a valid checksum
 
 INVITATION = [1, bytes(32), bytes(16), ["box.example:3901", "[fe80::1]:1"], 1 << 31, "home", "a"]
 

@@ -27,7 +27,7 @@ def caretaker(context: Context) -> None:
     logs.set_up(context.environ, is_journal=is_journal(context.environ))
     if len(systemd_notifier().inherited_sockets) != 1:
         raise CommandFailed(
-            "The privileged helper must be started by systemd: see garage-lite-caretaker.socket"
+            "The privileged service must be started by systemd: see garage-lite-caretaker.socket"
         )
     name = str(context.values["user"] or "garage-lite")
     try:

@@ -37,7 +37,7 @@ async def connect(context: Context, api: Api) -> None:
 
 
 async def invite(context: Context, api: Api) -> None:
-    """Create an invitation and print its join string on a separate line, with instructions."""
+    """Create an invitation and print it on a separate line, with instructions."""
     if context.values["quiet"] and context.json.is_wanted:
         raise CommandFailed("Please specify only --quiet or --json")
     duration = context.values["expires_in"]

@@ -1,4 +1,4 @@
-"""The two codes of a friendship. They are encoded like join strings. No I/O.
+"""The two codes of a friendship. They are encoded like a cluster's invitations. No I/O.
 
     invitation   "GLF1"  [host's key, secret, addresses, bytes offered, host's name]
     recovery     "GLR1"  [host's key, secret, addresses, guest's seed, guest's listening address,

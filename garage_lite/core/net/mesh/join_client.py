@@ -1,6 +1,6 @@
 """The joining side of a join by invitation.
 
-The client reaches the inviting node at one of the addresses in the join string, proves that it
+The client reaches the inviting node at one of the addresses in the invitation, proves that it
 holds the string's secret, and receives the configuration that a cluster member needs. The module
 persists nothing.
 """
@@ -44,7 +44,7 @@ class JoinFault(Enum):
     USED = "used"
     REMOVED = "removed"
     OTHER_NODE = "other_node"
-    """The node at that address does not have the key in the join string. Either another machine has
+    """The node at that address does not have the key in the invitation. Either another machine has
     the address now, or the connection is being intercepted."""
     VERSION = "version"
     UNREACHABLE = "unreachable"

@@ -1,7 +1,7 @@
 """Formats and cryptography for adding a node to a cluster and for restoring one. This package does
 no I/O.
 
-    invitation      join strings
+    invitation      the text that a new node is given
     protocol        pairing of a new appliance using a short code
     spake2          the SPAKE2 password-authenticated key exchange
     wordlist        secrets and fingerprints as pronounceable words

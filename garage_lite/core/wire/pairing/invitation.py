@@ -1,4 +1,4 @@
-"""Join strings: one line of text with everything that a new node needs to find and trust a cluster.
+"""Invitations: one line of text with everything that a new node needs to find and trust a cluster.
 
     text = "GL1", then in Crockford's base32:
         msgpack [1, key of the inviting node (32 B), secret (16 B), [address, ...], expiry (s),
@@ -56,7 +56,7 @@ _ID_BYTES: Final = 8
 
 @dataclass(frozen=True)
 class Invitation:
-    """The contents of a join string."""
+    """The contents of an invitation."""
 
     inviter: NodeId
     secret: bytes = field(repr=False)
@@ -69,7 +69,7 @@ class Invitation:
     """The inviting node's host name. Both names are only for display and are not authenticated."""
 
     def with_names(self, cluster: str, inviter_name: str) -> Invitation:
-        """Return a copy with the given names, truncated to fit in a join string."""
+        """Return a copy with the given names, truncated to fit in the text."""
         return replace(
             self, cluster=_sanitize_name(cluster), inviter_name=_sanitize_name(inviter_name)
         )
@@ -96,7 +96,7 @@ def invitation_id(key: bytes) -> str:
 
 
 def encode(invitation: Invitation) -> str:
-    """Encode an invitation as a join string."""
+    """Encode an invitation as text."""
     fields: list[Any] = [
         _VERSION,
         invitation.inviter,
@@ -111,7 +111,7 @@ def encode(invitation: Invitation) -> str:
 
 
 def with_checksum(body: bytes) -> str:
-    """Return what follows the prefix, in a join string or in another code of the same form."""
+    """Return what follows the prefix, in an invitation or in another code of the same form."""
     return _to_base32(body + _checksum(body))
 
 
@@ -140,7 +140,7 @@ def _cleaned(text: str) -> str:
 
 
 def decode(text: str) -> Invitation:
-    """Parse the join string in a pasted text. Raises InvalidArgument with a user-facing message if
+    """Parse the invitation in a pasted text. Raises InvalidArgument with a user-facing message if
     there is no valid one, or more than one."""
     cleaned = _cleaned(text)
     found: dict[Invitation, None] = {}
@@ -151,14 +151,14 @@ def decode(text: str) -> Invitation:
         except InvalidArgument as error:
             errors.append(error)
     if len(found) > 1:
-        raise InvalidArgument("The text contains several join strings. Paste only one.")
+        raise InvalidArgument("The text contains several invitations. Paste only one.")
     if not found:
         raise errors[-1 if compact(cleaned).startswith(_PREFIXES) and "\n" not in cleaned else 0]
     return next(iter(found))
 
 
 def _candidates(text: str, prefix: re.Pattern[str] = _START) -> Iterator[str]:
-    """Yield the parts of a text that may be a join string. Mail wraps lines, so only the checksum
+    """Yield the parts of a text that may be an invitation. Mail wraps lines, so only the checksum
     shows where one ends."""
     for start in prefix.finditer(text):
         run = re.split(r"[^0-9A-Z\s-]", text[start.start() :], maxsplit=1)[0]
@@ -169,21 +169,21 @@ def _candidates(text: str, prefix: re.Pattern[str] = _START) -> Iterator[str]:
 
 def _decode_exact(code: str) -> Invitation:
     if not code.startswith(_PREFIXES):
-        raise InvalidArgument("This is not a join string: it does not begin with GL1.")
+        raise InvalidArgument("This is not an invitation: it does not begin with GL1.")
     if len(code) > TEXT_CHARS_MAX:
-        raise InvalidArgument("This is not a join string: it is too long.")
+        raise InvalidArgument("This is not an invitation: it is too long.")
     body = _checked_body(code[len(PREFIX) :])
     try:
         return _read(msgpack.unpackb(body, raw=False))
     except (ValueError, TypeError, msgpack.UnpackException, WireDamaged) as error:
-        raise InvalidArgument(f"The join string can't be read: {error}") from error
+        raise InvalidArgument(f"The invitation can't be read: {error}") from error
 
 
 def _checked_body(digits: str) -> bytes:
     raw = _from_base32(digits)
     body, check = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
     if _checksum(body) != check:
-        raise InvalidArgument("The join string has a typo or is incomplete.")
+        raise InvalidArgument("The invitation has a typo or is incomplete.")
     return body
 
 
@@ -205,8 +205,8 @@ def _read(fields: Any) -> Invitation:
             parsed_addresses = tuple(read_address(each) for each in addresses)
             return Invitation(NodeId(inviter), secret, parsed_addresses, expires, *names)
         case [int() as version, *_] if version != _VERSION:
-            raise InvalidArgument("The join string is from a newer version of Garage Lite.")
-    raise InvalidArgument("The join string can't be read.")
+            raise InvalidArgument("The invitation is from a newer version of Garage Lite.")
+    raise InvalidArgument("The invitation can't be read.")
 
 
 def _are_names(found: list[Any]) -> bool:
@@ -230,9 +230,9 @@ def _from_base32(text: str) -> bytes:
     number = 0
     for letter in text:
         if letter not in _DIGIT_VALUES:
-            raise InvalidArgument(f"The join string contains the invalid character {letter!r}.")
+            raise InvalidArgument(f"The invitation contains the invalid character {letter!r}.")
         number = number << 5 | _DIGIT_VALUES[letter]
     length = len(text) * 5 // 8
     if (length * 8 + 4) // 5 != len(text) or number >> 8 * length:
-        raise InvalidArgument("The join string has a typo or is incomplete.")
+        raise InvalidArgument("The invitation has a typo or is incomplete.")
     return number.to_bytes(length, "big")

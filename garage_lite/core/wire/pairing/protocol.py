@@ -8,7 +8,7 @@ I/O.
                                              <-   SPAKE2 message
     confirmation                             ->   ends the attempt if it is wrong
                                              <-   confirmation
-    sealed: {join: join string, zone}        ->   joins the cluster
+    sealed: {join: invitation, zone}        ->   joins the cluster
                                              <-   sealed: result
 
 The code is short, so the appliance limits the rate of guesses. It allows one attempt at a time, and

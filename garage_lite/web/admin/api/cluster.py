@@ -220,7 +220,7 @@ class InviteClusterNodeResponse(TypedDict):
     joinString: str
     """Secret string with which the new node joins"""
     addresses: list[str]
-    """Addresses contained in the join string"""
+    """Addresses contained in the invitation"""
     addressScope: NotRequired[str]
     """`local` if all addresses are local, `ipv6` if the only public ones are IPv6, or else
     `public`"""

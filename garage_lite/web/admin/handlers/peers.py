@@ -65,7 +65,7 @@ async def _connect(mesh: Mesh, text: str) -> ConnectNodeResponse:
 async def invite_node(
     context: AdminContext, request: InviteClusterNodeRequest
 ) -> InviteClusterNodeResponse:
-    """Create a join string for one new node."""
+    """Create an invitation for one new node."""
     seconds = request.get("expiresInSecs")
     made = await context.require_mesh().invite(INVITATION_SECONDS if seconds is None else seconds)
     invitation = made.with_names(cluster_name(context), context.facts.hostname)

@@ -16,7 +16,7 @@ addresses        an appliance's addresses for other nodes and for the console
 backups          the choice of a disk or folder for scheduled backups
 unused_disks     recommends an unused disk for backups
 update           upload and installation of updates
-pairing          join strings and discovery of new machines
+pairing          invitations and discovery of new machines
 pairing_client   the cluster's side of pairing
 pairing_server   the new machine's side of pairing
 """

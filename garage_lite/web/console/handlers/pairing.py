@@ -38,7 +38,7 @@ async def read(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def preview_join(ctx: RequestContext) -> web.StreamResponse:
-    """Preview the cluster of a join string.
+    """Preview the cluster of an invitation.
 
     An error response has a `fault` code next to its message, which the pages use to select a
     translated text.

@@ -56,7 +56,7 @@ class SetupPlan:
     tags: tuple[str, ...] = ()
     """The node's name, and its position on the map as `geo:<latitude>,<longitude>`."""
     join: str = ""
-    """The join string of the cluster to join, or "" for a new cluster."""
+    """The invitation of the cluster to join, or "" for a new cluster."""
     kit: RecoveryKit | None = None
     """The recovery kit of the node that this machine replaces."""
     existing_node: str = ""

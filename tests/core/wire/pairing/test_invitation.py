@@ -1,4 +1,4 @@
-"""Tests that join strings round-trip and that every typing error is detected."""
+"""Tests that invitations round-trip and that every typing error is detected."""
 
 from __future__ import annotations
 
