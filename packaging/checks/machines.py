@@ -82,10 +82,12 @@ def computer(arch: str, card: Card) -> list[str]:
 def raspberry_pi_3(card: Card) -> list[str]:
     """A QEMU command for a Raspberry Pi 3, which has no network in QEMU.
 
-    The second serial port is the one on the board's pins.
+    The second serial port is the one on the board's pins. QEMU's model of the watchdog has no
+    timer, and resets the board as soon as it is turned on, so its driver is left out.
     """
     tree = card.kernel.with_name(boards.PI_3.tree)
-    return [EMULATORS["arm64"][0], "-M", "raspi3b", "-dtb", f"{tree}", *starting(card)]
+    options = starting(card, "module_blacklist=bcm2835_wdt")
+    return [EMULATORS["arm64"][0], "-M", "raspi3b", "-dtb", f"{tree}", *options]
 
 
 def starting(card: Card, *more: str) -> list[str]:
