@@ -273,7 +273,11 @@ class Box:
 
     def run(self, command: str) -> str:
         """Run a command on the machine as root, and return its output."""
-        options = ("StrictHostKeyChecking=no", f"UserKnownHostsFile={self.directory}/known")
+        options = (
+            *("StrictHostKeyChecking=no", f"UserKnownHostsFile={self.directory}/known"),
+            # Without these, a connection that is open when the machine restarts never ends.
+            *("ServerAliveInterval=30", "ServerAliveCountMax=30", "ConnectTimeout=300"),
+        )
         login = ["ssh", "-i", f"{self.directory}/key", "-p", f"{self.ports.ssh}", "root@127.0.0.1"]
         words = [*login, *(f"-o{option}" for option in options), "-oLogLevel=ERROR", command]
         done = subprocess.run(words, capture_output=True, text=True, stdin=subprocess.DEVNULL)

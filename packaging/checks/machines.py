@@ -55,15 +55,19 @@ def card_offset(image: Path) -> int:
 
 
 def pc(directory: Path) -> dict[str, list[str]]:
-    """QEMU commands for a PC, by kind of firmware."""
+    """QEMU commands for a PC, by kind of firmware. The one with a BIOS has no SSE4 or AVX.
+
+    Neither has `cmpxchg16b`. Under QEMU 7.2, the kernel sometimes crashed right after it, with
+    invalid flags.
+    """
     command = EMULATORS["amd64"][0]
     variables = directory / "variables.fd"
     shutil.copy(UEFI / "OVMF_VARS_4M.ms.fd", variables)
     flash = "if=pflash,format=raw"
     return {
-        "BIOS": [command, "-M", "pc", "-cpu", "qemu64", *SIZE],  # an old PC, without SSE4 or AVX
+        "BIOS": [command, "-M", "pc", "-cpu", "qemu64,cx16=off", *SIZE],
         "UEFI with Secure Boot": [
-            *(command, "-M", "q35,smm=on", "-cpu", "max", *SIZE),
+            *(command, "-M", "q35,smm=on", "-cpu", "max,cx16=off", *SIZE),
             *("-global", "driver=cfi.pflash01,property=secure,value=on"),
             *("-drive", f"{flash},unit=0,readonly=on,file={UEFI / 'OVMF_CODE_4M.ms.fd'}"),
             *("-drive", f"{flash},unit=1,file={variables}"),
