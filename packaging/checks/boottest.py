@@ -9,19 +9,24 @@ objects. Then come the steps below. After each fault, the box must serve those o
   cuts      apt installs a kernel, and the power is cut at five seeded points of that one update,
             and once more during the kernel's first start. The box must finish the update itself.
   panic     A kernel panics at every start. The box must return to the good one, and say so.
+  daily     The daily job installs a security update of systemd. It must leave the network and the
+            node running, and the box must report the date and ask for a restart.
   damage    The root has damage that fsck only repairs when it is told to, and the kernel hangs.
   old-disk  A new card starts while the used one is attached, which must stay unchanged.
 
 The new kernel is Debian's real-time build of the image's version, because no later version exists
-for a new image. This machine downloads it; the guest has no access to other hosts. A PC starts by
-BIOS and by UEFI with Secure Boot in turn. On ARM, `firmware.py` chooses the kernel at each start,
-and `panic` needs `cuts` before it. The image's SBOM must lie beside it.
+for a new image. Likewise, the update of systemd is Debian's package with a higher number.
+This machine downloads both; the guest has no access to other hosts. A PC starts by BIOS and by UEFI
+with Secure Boot in turn. On ARM, `firmware.py` chooses the kernel at each start, and `panic` needs
+`cuts` before it. The image's SBOM must lie beside it.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import email
+import email.utils
 import itertools
 import json
 import random
@@ -50,6 +55,7 @@ TOOLS: Final = {**imagetest.TOOLS, "dpkg-scanpackages": "dpkg-dev"}
 SLOW_SECONDS_MAX: Final = 3600
 """For unpacking a kernel and making its initrd, under emulation."""
 PANICKING: Final = "99.0-panic"
+RAISED: Final = "+test1"
 GATE: Final = "until [ -e /run/test-may-go-on ]; do sleep 1; done"
 HOLD_UPDATES: Final = f"""\
 set -e
@@ -66,14 +72,16 @@ rm -r /etc/dpkg/dpkg.cfg.d/00-test /etc/systemd/system/garage-lite-boot.service.
 """
 ADD_SOURCE: Final = """\
 set -e
-mkdir /var/local/kernel
-tar --extract --file=/dev/disk/by-id/virtio-kernel --directory=/var/local/kernel
-echo 'deb [trusted=yes] file:/var/local/kernel ./' >/etc/apt/sources.list
+mkdir /var/local/updates
+tar --extract --file=/dev/disk/by-id/virtio-updates --directory=/var/local/updates
+echo 'deb [trusted=yes] file:/var/local/updates ./' >/etc/apt/sources.list
 apt-get -qq update
 """
 HAS_UEFI_ENTRY: Final = """\
-[ ! -e /sys/firmware/efi ] || cat /sys/firmware/efi/efivars/Boot0* | tr -d '\\0' | grep -q Garage
+[ ! -e /sys/firmware/efi ] || uname -r | grep -q -e -rt- ||
+    cat /sys/firmware/efi/efivars/Boot0* | tr -d '\\0' | grep -q Garage
 """
+"""A real-time kernel does not call the firmware, so it can't read the boot entries."""
 INSTALL_PANICKING: Final = """\
 set -e
 mkdir -p panic/DEBIAN panic/boot panic/usr/lib/modules/{version}
@@ -90,6 +98,20 @@ dpkg-deb -Znone --build . ../panic.deb
 dpkg --install ../panic.deb
 """
 """The running kernel under a later name. An archive at the end of its initrd crashes it."""
+DAMAGE_AND_HANG: Final = """\
+set -e
+root=$(findmnt --noheadings --output SOURCE /)
+echo a file without a name >/unattached
+sync
+echo u >/proc/sysrq-trigger
+until dmesg | grep -q 'Emergency Remount complete'; do sleep 1; done
+debugfs -w -R 'unlink /unattached' $root
+debugfs -w -R 'set_super_value state 2' $root
+echo 0 >/proc/sys/kernel/panic
+echo c >/proc/sysrq-trigger
+"""
+"""A file without a name is among the damage at which `fsck -p` stops and asks. With `panic` at 0,
+only the watchdog can restart the kernel."""
 
 
 class Bench:
@@ -164,23 +186,41 @@ class Bench:
         return json.loads(self.box.run(f"cat /{updates.REPORT}"))
 
 
-def fetch_kernel(bench: Bench) -> None:
-    """Attach a disk with an apt repository of the real-time build of the image's kernel."""
+def fetch_updates(bench: Bench) -> None:
+    """Attach a disk with an apt repository of the new kernel and the update of systemd."""
     parts = (
         each for each in inventory.read(bench.image) if re.match(r"linux-image-\d", each["name"])
     )
-    kernel, folder = next(parts), disk.fresh(bench.box.directory / "kernel")
+    kernel, folder = next(parts), disk.fresh(bench.box.directory / "updates")
     version = real_time(kernel["name"].removeprefix("linux-image-"))
-    pattern = rf"linux-(image|base|binary|modules)-{re.escape(version)}"
+    pattern = rf"linux-(image|base|binary|modules)-{re.escape(version)}|systemd"
     sources = roots.sources(system.SUITE, backports="~bpo" in kernel["version"])
     with archive.opened(sources, bench.arch) as debian:
         names = {each["Package"] for each in debian.packages()}
         require(f"linux-image-{version}" in names, f"Debian has no kernel {version}")
         debian.download([name for name in names if re.fullmatch(pattern, name)], folder)
+    raise_version(next(folder.glob("systemd_*.deb")))
     listed = subprocess.check_output(["dpkg-scanpackages", "."], cwd=folder)
     (folder / "Packages").write_bytes(listed)
-    bench.disks["kernel"] = folder.with_suffix(".tar")
-    environment.run(["tar", "--create", "--file", bench.disks["kernel"], "-C", folder, "."])
+    (folder / "Release").write_text(
+        f"Origin: Debian\nLabel: Debian-Security\nCodename: {system.SUITE}-security\n"
+        f"Date: {email.utils.formatdate(0, usegmt=True)}\n"
+        f"SHA256:\n {inventory.sha256(folder / 'Packages')} {len(listed)} Packages\n"
+    )
+    bench.disks["updates"] = folder.with_suffix(".tar")
+    environment.run(["tar", "--create", "--file", bench.disks["updates"], "-C", folder, "."])
+
+
+def raise_version(package: Path) -> None:
+    """Rebuild systemd's package as an update. Its sibling packages depend on the old version."""
+    tree = package.with_suffix(".unpacked")
+    environment.run(["dpkg-deb", "--raw-extract", package, tree])
+    fields = email.message_from_string((tree / "DEBIAN/control").read_text())
+    fields.replace_header("Provides", f"{fields['Provides']}, systemd (= {fields['Version']})")
+    fields.replace_header("Version", f"{fields['Version']}{RAISED}")
+    (tree / "DEBIAN/control").write_text(fields.as_string().rstrip() + "\n")
+    environment.run(["dpkg-deb", "-Zgzip", "-z1", "--build", "--root-owner-group", tree, package])
+    shutil.rmtree(tree)
 
 
 def real_time(version: str) -> str:
@@ -213,7 +253,7 @@ def cut_points(version: str, dice: random.Random) -> dict[str, str]:
 def check_cuts(bench: Bench) -> None:
     box, old = bench.box, bench.box.run("uname -r")
     version = real_time(old)
-    box.run(f"{ADD_SOURCE}{HOLD_UPDATES}sync")
+    box.run(f"{HOLD_UPDATES}sync")
     apt = f"systemd-run --quiet apt-get --yes install linux-image-{version}"
     for number, (moment, condition) in enumerate(cut_points(version, bench.random).items()):
         bench.until(condition, f"touch /run/test-may-go-on; {':' if number else apt}")
@@ -254,18 +294,31 @@ def check_panic(bench: Bench) -> None:
     print(f"  after {TRIES} panics, {good} runs again and the failure is reported", flush=True)
 
 
-def check_damage(bench: Bench) -> None:
-    """A file without a name is among the damage at which `fsck -p` stops and asks."""
+def check_daily(bench: Bench) -> None:
     box = bench.box
-    box.run("echo a file without a name >/unattached && sync")
-    bench.until_restart("echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger")
+    processes = "systemctl show -P MainPID systemd-networkd garage-lite"
+    before = box.run(processes)
+    # systemctl can't wait for the job, because the update restarts systemd itself.
+    start = "systemctl start --no-block apt-daily-upgrade"
+    bench.until("[ -e /run/garage-lite-image/last-run ]", start)
+    log = box.run("journalctl -u apt-daily-upgrade")
+    require(box.run("dpkg-query --show systemd").endswith(RAISED), f"no update: {log}")
+    require(box.run(processes) == before, "the update restarted the network or the node")
+
+    def is_reported() -> bool:
+        status = json.loads(box.get("/v2/GetUpdateStatus").body)["system"]
+        return bool(status["updatedAt"] and status["checkedAt"] and status["restartReason"])
+
+    box.until("the update and the waiting restart are reported", is_reported)
+    print("  the daily job updates systemd, and the restart waits for the night", flush=True)
+
+
+def check_damage(bench: Bench) -> None:
+    box = bench.box
+    box.run(f"cat >/run/damage <<'END'\n{DAMAGE_AND_HANG}END")
+    bench.until_restart("sh /run/damage")
+    require("Kernel panic" in box.console.read_text(errors="replace"), "the kernel did not hang")
     print("  the watchdog resets a hung kernel", flush=True)
-    bench.power.close()
-    root = f"{box.disk}?offset={machines.partitions(box.disk)['partitions'][-1]['start'] * 512}"
-    replayed = subprocess.run(["e2fsck", "-p", "-E", "journal_only", root], capture_output=True)
-    require(replayed.returncode <= 1, f"the journal was not replayed: {replayed}")
-    for request in ("unlink /unattached", "set_super_value state 2"):
-        environment.run(["debugfs", "-w", "-R", request, root])
     bench.come_back(1)
     require("without a name" in box.run("cat /lost+found/*"), "fsck has not repaired the root")
     print("  the damaged root is repaired", flush=True)
@@ -289,6 +342,7 @@ def check_old_disk(bench: Bench) -> None:
 STEPS: Final[dict[str, Callable[[Bench], None]]] = {
     "cuts": check_cuts,
     "panic": check_panic,
+    "daily": check_daily,
     "damage": check_damage,
     "old-disk": check_old_disk,
 }
@@ -296,11 +350,11 @@ STEPS: Final[dict[str, Callable[[Bench], None]]] = {
 
 def prove(bench: Bench, steps: list[str]) -> None:
     print(f"{bench.image.name}, with a second card of the same image", flush=True)
-    if "cuts" in steps:
-        fetch_kernel(bench)
+    fetch_updates(bench)
     bench.start(1)
     imagetest.set_up(bench.box, imagetest.SETUP_CODE)
     selftest.check_writes(bench.box.ports.s3)
+    bench.box.run(ADD_SOURCE)
     for name, step in STEPS.items():
         if name in steps:
             print(name, flush=True)
