@@ -306,8 +306,9 @@ def check_daily(bench: Bench) -> None:
     require(box.run(processes) == before, "the update restarted the network or the node")
 
     def is_reported() -> bool:
-        status = json.loads(box.get("/v2/GetUpdateStatus").body)["system"]
-        return bool(status["updatedAt"] and status["checkedAt"] and status["restartReason"])
+        nodes = json.loads(box.get("/v2/GetUpdateStatus?node=self").body).get("success", {})
+        fields = ("updatedAt", "checkedAt", "restartReason")
+        return any(all(node["system"][field] for field in fields) for node in nodes.values())
 
     box.until("the update and the waiting restart are reported", is_reported)
     print("  the daily job updates systemd, and the restart waits for the night", flush=True)
