@@ -216,6 +216,11 @@ def test_the_box_restarts_by_itself_only_without_garage_lite(box: DebianBox) -> 
     stand_in = "/usr/local/sbin/systemctl"
     box.run(f"echo 'echo $* >>/calls' >{stand_in}; chmod +x {stand_in}; mkdir /run/garage-lite")
     box.run("touch /run/reboot-required /calls")
-    for change, restarts in ((":", 0), ("touch", 0), ("rm", 0), (":", 1)):
-        daily(box, 0, f"{change} /run/garage-lite/restarts")
-        assert box.run("cat /calls").count("reboot") == restarts
+    marker, first = "/run/garage-lite/restarts", "/run/garage-lite-image/unattended"
+    next_day = f"echo $(($(cat {first}) - 82800)) >{first}"
+    again_at_once = ":"
+    for change in (":", f"{next_day}; touch {marker}", f"rm {marker}", again_at_once):
+        daily(box, 0, change)
+        assert "reboot" not in box.run("cat /calls")
+    daily(box, 0, next_day)
+    assert box.run("cat /calls").count("reboot") == 1
