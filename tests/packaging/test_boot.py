@@ -229,6 +229,16 @@ def test_the_owners_kernel_options_are_kept(pc: Pc) -> None:
         assert text.count(" 'nomodeset' 'a=b;c' ") == text.count("fsck.repair=yes") == 6
 
 
+def test_comments_are_no_kernel_options_and_quoted_values_stay_whole(pc: Pc) -> None:
+    written = "# for an emergency\r\na=1 b='c' # single\r\n#off\r\nd=\"e # f\" g=h#i j'\r\n"
+    pc.update()
+    (pc.root / grub.OWN_OPTIONS).parent.mkdir(parents=True, exist_ok=True)
+    (pc.root / grub.OWN_OPTIONS).write_text(written, encoding="utf-8-sig")
+    pc.update()
+    text = (pc.root / grub.CONFIGURATION).read_text()
+    assert "console=tty0 'a=1' 'b=c' 'd=e # f' 'g=h#i' 'j' $note;" in text
+
+
 def test_a_grub_for_which_every_condition_holds_skips_the_trial() -> None:
     """That of 0.2.0 lacks `[` and `save_env`, and takes a missing command for a success."""
     text = grub.configuration(Selection("0000000a", "0000000b", TRIES), "LABEL=any")

@@ -174,9 +174,10 @@ def test_tryboot_returns_from_a_kernel_that_does_nothing_at_all(pi: Pi) -> None:
 
 
 def test_a_changed_cmdline_txt_gets_a_trial(pi: Pi) -> None:
-    (pi.card / "cmdline.txt").write_bytes("# mine\r\nquiet\r\nmine=1\r\n".encode("utf-16"))
+    written = "# mine\r\nquiet # single\r\nboth='a b' mine=1\r\n"
+    (pi.card / "cmdline.txt").write_bytes(written.encode("utf-16"))
     pi.update()
-    assert re.search(r"garage_lite.trial .* quiet mine=1$", pi.chosen()[1])
+    assert re.search(r'garage_lite.trial .* quiet both="a b" mine=1$', pi.chosen()[1])
 
 
 def test_only_a_card_with_debians_kernel_is_taken_over(tmp_path: Path, monkeypatch) -> None:

@@ -15,12 +15,12 @@ import json
 import os
 import re
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from image.boot import files, pc_firmware
-from image.boot.loader import TRIES, Selection, options
+from image.boot.loader import TRIES, Selection, options, owners_options
 
 CONFIGURATION: Final = "boot/grub/grub.cfg"
 ENVIRONMENT: Final = "boot/grub/grubenv"
@@ -48,10 +48,11 @@ def added_options(old_configuration: str) -> str:
     return " ".join(word for word in line[1].split() if word not in known) if line else ""
 
 
-def configuration(selection: Selection, root_option: str, own_options: str = "") -> str:
+def configuration(selection: Selection, root_option: str, own_options: Sequence[str] = ()) -> str:
     """The text of grub.cfg. Debian's own links are the last resort if a set cannot be read."""
-    # Quoted, so that no mistake in them is an error in GRUB's script.
-    own = "".join(f" '{word}'" for word in re.findall(r"[^\s'\"]+", own_options))
+    # Quoted, so that no mistake in them is an error in GRUB's script. GRUB itself puts the kernel's
+    # quotes around a word with spaces.
+    own = "".join(f" '{word}'" for word in own_options).replace('"', "")
 
     def start(kernel: str, initrd: str, name: str, *, is_trial: bool = False) -> str:
         words = f"{options(name, root_option, is_trial=is_trial)} {OPTIONS}{own} $note"
@@ -167,7 +168,9 @@ class Grub:
             files.overwrite(block, 0, count)
         if added := added_options(self._content(CONFIGURATION)):
             files.replace(self.root / OWN_OPTIONS, f"{added}\n".encode())
-        text = configuration(selection, root_option, self._content(OWN_OPTIONS))
+        own = self.root / OWN_OPTIONS
+        given = owners_options(own.read_bytes()) if own.exists() else ()
+        text = configuration(selection, root_option, given)
         self._replace(self.root / CONFIGURATION, text.encode())
 
     def _replace(self, path: Path, content: bytes) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
@@ -70,3 +71,14 @@ def options(name: str, root_option: str, *, is_trial: bool) -> str:
     """
     trial = f" {TRIAL_OPTION}" if is_trial else ""
     return f"root={root_option} panic=10 fsck.repair=yes {SET_OPTION}={name}{trial}"
+
+
+def owners_options(content: bytes) -> list[str]:
+    """The kernel options in a file that the owner has written, without comments.
+
+    A value with spaces comes in double quotes, as the kernel wants it. Other quotes are dropped.
+    """
+    text = content.decode("utf-16" if b"\0" in content else "utf-8-sig", errors="replace")
+    words = re.findall(r"""#.*|(?:"[^"\r\n]*"|'[^'\r\n]*'|\S)+""", text)
+    bare = (re.sub(r"['\"]", "", word) for word in words if not word.startswith("#"))
+    return [re.sub(r"=(.*\s.*)", r'="\1"', word) for word in bare if word]

@@ -20,7 +20,7 @@ from typing import Final
 
 from image.boot import config_txt, device_trees, files, identity
 from image.boot.config_txt import GOOD_OPTIONS, TRIAL_OPTIONS
-from image.boot.loader import SET_OPTION, Selection, options
+from image.boot.loader import SET_OPTION, Selection, options, owners_options
 
 CARD: Final = "boot/firmware"
 DEBIAN_SETTINGS: Final = "etc/default/raspi-firmware"
@@ -53,9 +53,8 @@ def is_used(root: Path) -> bool:
 def command_line(owners: bytes, name: str, root_option: str, *, is_trial: bool) -> bytes:
     """Our options, then those of the owner's cmdline.txt. The root is read-only for its check."""
     root, _, ours = options(name, root_option, is_trial=is_trial).partition(" ")
-    text = owners.decode("utf-16" if b"\0" in owners else "utf-8-sig", errors="replace")
     words = [*ours.split(), "ro", "rootwait", "net.ifnames=0"]
-    given = re.sub(r"(?m)^\s*#.*", "", text).split()
+    given = owners_options(owners)
     words += [word for word in given if not re.match(r"root=|r[ow]$|garage_lite\.", word)]
     return f"{root:<{_ROOT_BYTES}} {' '.join(words)}\n".encode()
 
