@@ -616,7 +616,7 @@ MAY_START_TASKS = {
         services.backup.runner:look web.admin.handlers.health:any
         web.admin.protocol.last_results:get""",
     "it writes out a buffer, which no request may wait for or interrupt": """
-        web.console.auth.account:_store_new_session web.console.auth.account:_store_later
+        web.console.auth.account:_store_own_session web.console.auth.account:_store_later
         web.console.auth.audit:record server.otlp:start""",
 }
 """By reason, the functions above `core` that start a task which is not a `Job`."""

@@ -1,4 +1,4 @@
-"""Tests that the owner can remove another administrator while the disk is completely full."""
+"""Tests that the owner can log in and manage accounts while the disk is completely full."""
 
 from contextlib import closing
 
@@ -35,5 +35,28 @@ def test_admin_disables_and_deletes_an_administrator_on_a_full_disk(tmp_path):
             node.cli("account", "enable", "boss")
             admin.ask("POST", "/v2/DeleteAccount", {"name": "boss"}, password=PASSWORD)
             assert states() == (401, 403)
+        finally:
+            node.kill()
+
+
+def test_logins_work_on_a_full_disk_and_other_changes_name_the_cause(tmp_path):
+    with small_disk(tmp_path / "disk", 96) as disk:
+        node = ConsoleNode(disk)
+        node.log = tmp_path / "log"
+        node.start()
+        try:
+            node.lay_out()
+            node.claim()
+            admin, earlier = Visitor(node), Visitor(node)
+            admin.log_in("admin", PASSWORD)
+            earlier.cookie = admin.cookie
+            fill_up(disk / "filler")
+            assert admin.log_in("admin", PASSWORD).status == 303
+            assert (admin.status, earlier.status) == (200, 401)
+            refused = admin.call("DELETE", "/api/sessions/all")
+            assert refused.status == 503 and "its disk is full" in refused.json["message"]
+            earlier.cookie = admin.cookie
+            assert admin.call("POST", "/logout").status == 303
+            assert earlier.status == 401
         finally:
             node.kill()

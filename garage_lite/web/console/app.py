@@ -23,6 +23,8 @@ from urllib.parse import unquote
 
 from aiohttp import web
 
+from garage_lite.core.disk.fs.causes import describe
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
 from garage_lite.web.admin.operations import call
@@ -89,12 +91,9 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         response = _error_response(as_admin_error(error), ctx)
     except ConnectionError:
         raise
-    except Exception:
+    except Exception as error:
         log.exception("%s %s failed", request.method, redacted(request.path))
-        internal_error = AdminError(
-            "InternalError", "An internal error occurred. See the node's log for details."
-        )
-        response = _error_response(internal_error, ctx)
+        response = _error_response(_unexpected(error, console), ctx)
     audit.record(ctx, response)
     is_reading = request.method in ("GET", "HEAD") or not ctx.is_audited
     request[MAY_REPEAT] = is_reading and not request.path.startswith("/api/objects/")
@@ -122,6 +121,14 @@ def _is_direct_api_request(request: web.BaseRequest) -> bool:
         "Authorization" in request.headers
         or (SESSION_COOKIE not in request.cookies and MARKER_HEADER not in request.headers)
         or request.method == "OPTIONS"
+    )
+
+
+def _unexpected(error: Exception, console: Console) -> AdminError:
+    if isinstance(error, OSError) and error.errno in NO_SPACE_ERRNOS:
+        return AdminError("ServiceUnavailable", describe(error, console.account.directory))
+    return AdminError(
+        "InternalError", "An internal error occurred. See the node's log for details."
     )
 
 

@@ -229,6 +229,7 @@ class NodeAccount:
         stamp: int = 0,
         *,
         is_remembered: bool = False,
+        replaces: LoginSession | None = None,
     ) -> str:
         """Create a session and return its cookie value. Raises OSError.
 
@@ -237,17 +238,25 @@ class NodeAccount:
         """
         token = self._entropy.token(TOKEN_BYTES)
         login = token, self._now_s(), address, agent, account, stamp
+        if replaces is not None:
+            self._sessions.end(lambda each: each.id == replaces.id)
         self._sessions.begin(*login, is_remembered=is_remembered, uptime_s=self._uptime_s())
-        await self._store_new_session()
+        await self._store_own_session()
         return token.hex()
+
+    async def log_out(self, session: LoginSession) -> None:
+        """End the session of a browser that deletes its cookie. That is as durable as a login.
+        Raises OSError."""
+        self._sessions.end(lambda each: each.id == session.id)
+        await self._store_own_session()
 
     async def continue_session(self, session: LoginSession, stamp: int) -> None:
         """Let a session outlast the change that gave its account this `login_stamp`. That is as
         durable as a login. Raises OSError."""
         self._sessions.set_stamp(session, stamp)
-        await self._store_new_session()
+        await self._store_own_session()
 
-    async def _store_new_session(self) -> None:
+    async def _store_own_session(self) -> None:
         if len(self._session_writes) < _SESSION_WRITES_MAX:  # else a waiting one will store it
             write = self._session_writes.spawn(self._store_unless_full())
             for done in (await asyncio.wait([write], timeout=SESSION_WRITE_SECONDS))[0]:
@@ -259,7 +268,7 @@ class NodeAccount:
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
-            log.warning("The disk is full, so a restart will end the new console session.")
+            log.warning("The disk is full, so a restart may undo this login or logout.")
 
     def session(self, cookie: str) -> LoginSession | None:
         """Return the cookie's session and mark it as used. This never waits for the disk."""

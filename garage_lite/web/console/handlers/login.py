@@ -146,9 +146,9 @@ async def start_session(
     # Nothing is awaited before the session exists, so that a new second factor can't miss it.
     address, agent = ctx.request.remote or "", ctx.request.headers.get("User-Agent", "")
     named = ("", 0) if account is None else (account.id, account.login_stamp)
-    token = await ctx.console.account.log_in(address, agent, *named, is_remembered=is_remembered)
-    if ctx.session is not None:
-        await ctx.console.account.end_session(ctx.session.id)
+    token = await ctx.console.account.log_in(
+        address, agent, *named, is_remembered=is_remembered, replaces=ctx.session
+    )
     ctx.session, ctx.account = ctx.console.account.session(token), account
     ctx.request[ACCOUNT] = ctx.user_name
     response.set_cookie(
@@ -171,7 +171,7 @@ def is_secure(request: web.BaseRequest) -> bool:
 async def log_out(ctx: RequestContext) -> web.StreamResponse:
     # This also ends a session whose account can't be verified now.
     if session := ctx.console.account.session(ctx.request.cookies.get(SESSION_COOKIE, "")):
-        await ctx.console.account.end_session(session.id)
+        await ctx.console.account.log_out(session)
     response = see_other("/login")
     response.del_cookie(SESSION_COOKIE, path="/")
     return response
