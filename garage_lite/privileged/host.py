@@ -27,8 +27,14 @@ WantedBy=sys-subsystem-net-devices-%i.device
 """A drop-in that starts wpa_supplicant when its adapter appears. If it were started at boot, the
 network and the node would wait for an adapter that has been unplugged."""
 NETWORKS_MAX: Final = 8
+_SYSTEM_UPDATE_UNITS: Final = (
+    "--unit=apt-daily-upgrade",
+    "--unit=garage-lite-repair",
+    "--unit=garage-lite-boot",
+)
 LOG_SECTIONS: Final = {
     "Garage Lite": ("--unit=garage-lite*", "--lines=1000"),
+    "Log of the system updates": (*_SYSTEM_UPDATE_UNITS, "--lines=300"),
     "System warnings": ("--priority=warning", "--lines=300"),
 }
 """The parts of the journal that `read_log` returns, with their options for journalctl."""

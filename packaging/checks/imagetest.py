@@ -374,6 +374,8 @@ def check_console(box: Box) -> None:
     report = box.get("/api/box/report").body
     require(b"is ready, node" in report, f"the report lacks the node's log: {report[-2000:]!r}")
     require(b"battery staple" not in report, "the report has the Wi-Fi's password")
+    require(SETUP_CODE.encode() not in report, "the report has the setup code")
+    require(b" MiB free" in report and b'"kernel": ' in report, "the report lacks the system")
 
 
 def check_replugged_disk(box: Box) -> None:

@@ -55,7 +55,8 @@ def test_the_settings_replace_a_shell(
 
         with page.expect_download() as download:
             page.get_by_role("link", name="Download support report").click()
-        assert "E: dpkg was interrupted" in Path(download.value.path()).read_text()
+        report = Path(download.value.path()).read_text()
+        assert "E: dpkg was interrupted" in report and "4815-1623" not in report
         picture(page, "settings-maintenance")
         page.set_viewport_size({"width": 360, "height": 740})
         check_fits(page)

@@ -139,6 +139,8 @@ class SimBox:
             case "hostnamectl":
                 self.files["/etc/hostname"] = arguments[-1]
                 return CommandResult(0, "", "")
+            case "journalctl" if "--priority=warning" in arguments:
+                return CommandResult(0, "Setup code: 4815-1623\n", "")
             case "journalctl":
                 return CommandResult(0, "E: dpkg was interrupted\n", "")
             case "systemd-mount":

@@ -5,7 +5,7 @@
     POST /api/box/wifi     {"network", "passphrase", "country"}   join a network
     POST /api/box/power    {"verb"}                               "restart_box" or "switch_off"
     POST /api/box/name     {"name"}                               rename the host and restart it
-    GET  /api/box/report   a text file with the version, the disks, the last starts and the logs
+    GET  /api/box/report   a text file with the version, disks, system updates, starts and logs
 
 Times are seconds since the Unix epoch. `synchronised` is whether the clock is synchronized with a
 time source, or null if that is unknown. `managed` is whether the privileged service is available;
@@ -14,6 +14,7 @@ without it, only GET works.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from typing import Any, Final
@@ -21,7 +22,9 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.limits import MIB
 from garage_lite.privileged.protocol import HOSTNAME, Refused
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.i18n import texts
@@ -98,9 +101,15 @@ async def report(ctx: RequestContext) -> web.StreamResponse:
         sections["Disks"] = "".join(f"{json.dumps(disk)}\n" for disk in disks)
     except AdminError as error:  # A faulty disk is when the log is needed most.
         sections["Disks"] = f"{error.message}\n"
+    if system := ctx.console.services.find(SYSTEM_UPDATES):
+        free_mib = await asyncio.to_thread(ctx.console.files.free_bytes, "/") // MIB
+        sections["System disk"] = f"{free_mib} MiB free\n"
+        sections["System updates"] = f"{json.dumps(await system.status(), indent=1)}\n"
     sections |= (await _run_command(ctx, "read_log"))["log"]
+    whole = "\n".join(f"== {title} ==\n{text}" for title, text in sections.items() if text)
     return web.Response(
-        text="\n".join(f"== {title} ==\n{text}" for title, text in sections.items() if text),
+        # The owner may have chosen the code, and use it again for another card.
+        text=re.sub(r"Setup code: \S+", "Setup code: (left out)", whole),
         headers={
             "Content-Disposition": 'attachment; filename="garage-lite-report.txt"',
             "Cache-Control": "no-store",
