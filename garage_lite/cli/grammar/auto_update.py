@@ -8,7 +8,7 @@ COMMANDS: Final = (
     command(
         "auto-update status",
         "Show this node's automatic updates",
-        fails_if="they fail",
+        fails_if="Garage Lite's own updates fail",
         shows=True,
         run="remote.auto_update:status",
     ),
