@@ -128,6 +128,7 @@ def test_the_screen_names_no_address_of_another_box() -> None:
     show = ["agetty", "--show-issue", "--issue-file", str(issue)]
     shown = subprocess.run(show, stdin=terminal, capture_output=True, text=True, check=True).stdout
     assert shown.startswith("Garage Lite: http://") and socket.gethostname() not in shown
+    assert "begins with 127, the box has no network" in shown  # agetty shows a loopback address
 
 
 @pytest.mark.tier("packages")
