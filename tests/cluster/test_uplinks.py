@@ -88,7 +88,8 @@ def start_forwarding(cluster):
 
 def cause_backlog(cluster, homes):
     """Leave the last node with blocks to fetch from the second, for about half a minute."""
-    homes[1].limit(UPLINK_MBPS / 10)
+    # If its responses were slow too, the first node might send to the last one directly.
+    homes[1].limit_only_towards(homes[2], UPLINK_MBPS / 10)
     upload(cluster, "behind", 8 * MIB)  # Each replica is the source of one half.
     assert backlog_bytes(cluster.nodes[2]) > 0
 

@@ -36,6 +36,14 @@ class Home:
         bucket = ("tbf", "rate", f"{mbps}mbit", "burst", "32k", "latency", f"{QUEUE_MS}ms")
         self._tc("qdisc", "replace", "dev", "eth0", "root", *bucket)
 
+    def limit_only_towards(self, other: Home, mbps: float) -> None:
+        """Limit the traffic to one home and no other traffic, until the next call of `limit`."""
+        parent = ("dev", "eth0", "parent", "1:")
+        self._tc("qdisc", "replace", "dev", "eth0", "root", "handle", "1:", "htb")
+        self._tc("class", "add", *parent, "classid", "1:1", "htb", "rate", f"{mbps}mbit")
+        match = ("u32", "match", "ip", "dst", other.public_host)
+        self._tc("filter", "add", *parent, *match, "classid", "1:1")
+
     def use_congestion_control(self, name: str) -> None:
         """Make later connections to the other homes use this algorithm of TCP."""
         network = f"{self.public_host.rpartition('.')[0]}.0/24"
