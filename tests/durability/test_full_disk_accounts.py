@@ -2,6 +2,8 @@
 
 from contextlib import closing
 
+import pytest
+
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
@@ -10,53 +12,54 @@ from tests.sigv4 import Client, Signer
 from tests.web.console.visitor import Visitor, new_member
 
 
-def test_admin_disables_and_deletes_an_administrator_on_a_full_disk(tmp_path):
-    with small_disk(tmp_path / "disk", 96) as disk:
-        node = ConsoleNode(disk)
-        node.log = tmp_path / "log"
-        node.start()
-        try:
-            node.lay_out()
-            node.claim()
-            boss, admin = new_member(node, "boss", administrator=True), Visitor(node)
-            key = node.asked("CreateKey", {"account": "boss"})
-            host = node.endpoint.removeprefix("http://")
-            signer = Signer(host, key["accessKeyId"], key["secretAccessKey"], REGION)
-
-            def states():
-                with closing(Client(node.endpoint, signer)) as client:
-                    return boss.status, client.call("GET", "").status
-
-            fill_up(disk / "filler")
-            assert states() == (200, 200)
-            assert admin.log_in("admin", PASSWORD).status == 303
-            admin.ask("POST", "/v2/UpdateAccount", {"name": "boss", "disabled": True})
-            assert states() == (401, 403)
-            node.cli("account", "enable", "boss")
-            admin.ask("POST", "/v2/DeleteAccount", {"name": "boss"}, password=PASSWORD)
-            assert states() == (401, 403)
-        finally:
-            node.kill()
+@pytest.fixture
+def disk(tmp_path):
+    with small_disk(tmp_path / "disk", 96) as mounted:
+        yield mounted
 
 
-def test_logins_work_on_a_full_disk_and_other_changes_name_the_cause(tmp_path):
-    with small_disk(tmp_path / "disk", 96) as disk:
-        node = ConsoleNode(disk)
-        node.log = tmp_path / "log"
-        node.start()
-        try:
-            node.lay_out()
-            node.claim()
-            admin, earlier = Visitor(node), Visitor(node)
-            admin.log_in("admin", PASSWORD)
-            earlier.cookie = admin.cookie
-            fill_up(disk / "filler")
-            assert admin.log_in("admin", PASSWORD).status == 303
-            assert (admin.status, earlier.status) == (200, 401)
-            refused = admin.call("DELETE", "/api/sessions/all")
-            assert refused.status == 503 and "its disk is full" in refused.json["message"]
-            earlier.cookie = admin.cookie
-            assert admin.call("POST", "/logout").status == 303
-            assert earlier.status == 401
-        finally:
-            node.kill()
+@pytest.fixture
+def node(disk, tmp_path):
+    node = ConsoleNode(disk)
+    node.log = tmp_path / "log"
+    node.start()
+    try:
+        node.lay_out()
+        node.claim()
+        yield node
+    finally:
+        node.kill()
+
+
+def test_admin_disables_and_deletes_an_administrator_on_a_full_disk(node, disk):
+    boss, admin = new_member(node, "boss", administrator=True), Visitor(node)
+    key = node.asked("CreateKey", {"account": "boss"})
+    host = node.endpoint.removeprefix("http://")
+    signer = Signer(host, key["accessKeyId"], key["secretAccessKey"], REGION)
+
+    def states():
+        with closing(Client(node.endpoint, signer)) as client:
+            return boss.status, client.call("GET", "").status
+
+    fill_up(disk / "filler")
+    assert states() == (200, 200)
+    assert admin.log_in("admin", PASSWORD).status == 303
+    admin.ask("POST", "/v2/UpdateAccount", {"name": "boss", "disabled": True})
+    assert states() == (401, 403)
+    node.cli("account", "enable", "boss")
+    admin.ask("POST", "/v2/DeleteAccount", {"name": "boss"}, password=PASSWORD)
+    assert states() == (401, 403)
+
+
+def test_logins_work_on_a_full_disk_and_other_changes_name_the_cause(node, disk):
+    admin, earlier = Visitor(node), Visitor(node)
+    admin.log_in("admin", PASSWORD)
+    earlier.cookie = admin.cookie
+    fill_up(disk / "filler")
+    assert admin.log_in("admin", PASSWORD).status == 303
+    assert (admin.status, earlier.status) == (200, 401)
+    refused = admin.call("DELETE", "/api/sessions/all")
+    assert refused.status == 503 and "its disk is full" in refused.json["message"]
+    earlier.cookie = admin.cookie
+    assert admin.call("POST", "/logout").status == 303
+    assert earlier.status == 401
