@@ -80,6 +80,7 @@ _PI_3_PLUS: Final = Board(
 BOARDS: Final = {
     "armhf": (
         Board("Pi 2 B", "bcm2836-rpi-2-b.dtb", "pi2", _OLD, (*_BCM283X, _LAN9514)),
+        Board("Pi 2 B v1.2", "bcm2837-rpi-2-b.dtb", "pi2", _OLD, (*_BCM283X, _LAN9514)),
         *(PI_3, _PI_3_PLUS),
     ),
     "arm64": (

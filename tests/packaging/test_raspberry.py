@@ -140,6 +140,14 @@ def test_a_pi_5_keeps_its_own_tree_if_no_overlay_can_make_it(tmp_path: Path) -> 
         raspberry.trees(tmp_path, is_d0=False)
 
 
+def test_a_later_pi_2_finds_a_tree_under_both_of_its_names(tmp_path: Path) -> None:
+    for name in (raspberry.PI_2_TREE, raspberry.PI_2_V1_2_TREE):
+        (tmp_path / name).touch()
+        found = raspberry.trees(tmp_path, is_d0=False)
+        assert found["bcm2837-rpi-2-b.dtb"] == found["bcm2710-rpi-2-b.dtb"] == tmp_path / name
+        assert found["bcm2709-rpi-2-b.dtb"] == tmp_path / raspberry.PI_2_TREE
+
+
 def test_the_build_names_all_that_a_board_lacks(tmp_path: Path, monkeypatch) -> None:
     pi_5, folder = boards.BOARDS[boards.PI_5], tmp_path / "boot/firmware/os/0123abcd"
     write_pi_5_trees(folder)

@@ -32,6 +32,8 @@ if grep -qs '^os_prefix={config_txt.SETS}/' /{CARD}/config.txt; then exit 0; fi
 COUNT_SCRIPT: Final = "etc/initramfs-tools/scripts/local-premount/garage-lite-boot-count"
 COUNTED: Final = "run/garage-lite-boot.counted"
 REBOOT_ARGUMENT: Final = "run/systemd/reboot-param"
+PI_2_TREE: Final = "bcm2836-rpi-2-b.dtb"
+PI_2_V1_2_TREE: Final = "bcm2837-rpi-2-b.dtb"
 PI_5_TREE: Final = "bcm2712-rpi-5-b.dtb"
 PI_5_D0_TREE: Final = "bcm2712-d-rpi-5-b.dtb"
 PI_5_D0_OVERLAY: Final = "overlays/bcm2712d0.dtbo"
@@ -65,6 +67,9 @@ def trees(folder: Path, *, is_d0: bool) -> dict[str, Path | bytes]:
     if not paths:
         raise OSError(f"there are no device trees in {folder}")
     named = {path.name: path for path in paths}
+    if PI_2_TREE in named:
+        # Revision 1.2 has the processor of a Pi 3. Older kernels have one tree for both revisions.
+        named.setdefault(PI_2_V1_2_TREE, named[PI_2_TREE])
     found: dict[str, Path | bytes] = {**named}
     for name, path in named.items():
         # The firmware ignores a folder without the board's tree, and may test for its own name.
