@@ -17,6 +17,11 @@ MACHINES: Final = {
     "armhf": "Raspberry Pi 2",
     "amd64": "64-bit PC or laptop",
 }
+ADVICE: Final = {
+    "pi5": "The image is not for the Pi 500 or a Compute Module.",
+    "arm64": "A Zero 2 W has little memory, and some of these boards need a USB network adapter.",
+}
+"""What to know before choosing an image."""
 PRODUCTS: Final = {
     ".img.xz": "Image to flash, for a new box",
     ".deb.update": "Update for a flashed box or the package",
@@ -49,6 +54,7 @@ body {{ font: 1rem/1.6 system-ui, sans-serif; max-width: 42rem; margin: auto; pa
 <p>Write your machine's image to a card or USB stick with Raspberry Pi Imager. Connect the machine
 to your router, start it, and open <code>http://garage.local/</code>. The manual is at
 <code>http://garage.local/manual/</code>.</p>
+<p><strong>No real board or PC has been tested yet,</strong> only emulators.</p>
 {machines}
 <h2>Other files</h2>
 <p>Garage Lite is licensed under {licence}. Its source is in the <code>.tar.gz</code> file.
@@ -78,6 +84,8 @@ def write(folder: Path, version: str, earlier: Sequence[Path] = ()) -> None:
         if products:
             items = "".join(_item(path, label) for path, label in products.items())
             machines += f"<h2>{machine} ({arch})</h2>\n<ul>\n{items}</ul>\n"
+            if image in ADVICE:
+                machines += f"<p>{ADVICE[image]}</p>\n"
             others = [path for path in others if path not in products]
     if earlier:
         machines += EARLIER.format("".join(_item(path, path.name) for path in earlier))

@@ -81,7 +81,7 @@ def entry(path: Path, url: str, day: datetime.date) -> dict[str, Any]:
             size += len(chunk)
     return {
         "name": name,
-        "description": f"S3 storage for {description}",
+        "description": f"S3 storage for {description}; not tested on a real board",
         "icon": f"{url}/{Path(ICON).name}",
         "url": f"{url}/{path.name}",
         "extract_size": size,

@@ -188,7 +188,10 @@ def test_a_pi_5_is_offered_its_own_image_and_the_common_updates(tmp_path: Path) 
     (offered,) = (each["url"] for each in entries if "pi5-64bit" in each["devices"])
     assert offered.endswith("-pi5.img.xz") and imager.architecture(Path(offered)) == "arm64"
     download_page.write(tmp_path, "1.0")
-    sections = (tmp_path / "index.html").read_text().split("<h2>")[1:3]
+    introduction, *sections = (tmp_path / "index.html").read_text().split("<h2>")[:3]
+    assert "No real board or PC has been tested" in introduction
+    assert all("not tested on a real board" in each["description"] for each in entries)
+    assert "Pi 500" in sections[0] and "Zero 2 W has little memory" in sections[1]
     assert [re.findall(r'href="garage-lite-1.0-(.*?)"', each) for each in sections] == [
         ["pi5.img.xz", "arm64.deb.update"],
         ["arm64.img.xz", "arm64.deb.update"],
