@@ -107,8 +107,11 @@ async def test_a_full_disk_that_wants_room_even_for_what_is_there(
     """Overwrites can fail with ENOSPC on a copy-on-write file system such as btrfs."""
     store = await open_real(tmp_path)
     await store.commit([(b"\x20\x00before", b"1")])
+    write = os.pwritev
 
     def full(descriptor: int, buffers: Any, offset: int) -> int:
+        if Path(f"/proc/self/fd/{descriptor}").readlink().name.startswith("spare-"):
+            return write(descriptor, buffers, offset)  # A new file, made in the background.
         os.pwrite(descriptor, bytes(buffers[0][:4096]), offset)
         raise OSError(errno.ENOSPC, "No space left on device")
 
