@@ -168,7 +168,7 @@ class Box:
     @contextlib.contextmanager
     def powered(self, command: list[str]) -> Iterator[subprocess.Popen[bytes]]:
         """Start QEMU, and kill it on exit."""
-        quiet = ("-accel", "tcg", "-display", "none", "-monitor", "none")
+        quiet = ("-accel", machines.accelerator(command), "-display", "none", "-monitor", "none")
         self.console.write_bytes(b"")
         process = self.process = subprocess.Popen([*command, *quiet])
         try:

@@ -75,6 +75,15 @@ def pc(directory: Path) -> dict[str, list[str]]:
     }
 
 
+def accelerator(command: list[str]) -> str:
+    """QEMU's `-accel` for this command. A PC's two processors share one thread.
+
+    With a thread each, QEMU 7.2 sometimes runs an old translation of code that the kernel has
+    just patched, and the kernel panics with "Oops: int3".
+    """
+    return "tcg,thread=single" if command[0] == EMULATORS["amd64"][0] else "tcg"
+
+
 def computer(arch: str, card: Card) -> list[str]:
     """A QEMU command for a generic ARM machine. Its serial port differs from a Raspberry Pi's."""
     port = "console=ttyAMA0,115200"
