@@ -45,14 +45,14 @@ _CHANGES = (
 """What happens to the objects before each generation. None deletes an object."""
 
 
-def friend_node(directory, address):
-    node, (host, port) = TreeNode(directory, copies=1), address
+def friend_node(directory, address, copies=1):
+    node, (host, port) = TreeNode(directory, copies), address
     node.extra_settings = "rpc_bind_outgoing = true\n"
     node.configure(bind=host, rpc=port, public=f"{host}:{port}")
     return node
 
 
-def _set_up(node):
+def set_up(node):
     """Start a node, and return a data set with a key and the bucket `files`."""
     node.start()
     node.apply_layout(1, node.role("home"))
@@ -117,7 +117,7 @@ def write_friends(directory):
     host.preamble = _LONG_INVITATIONS
     (directory / FOLDER).mkdir()
     try:
-        data, _ = _set_up(owner), _set_up(host)
+        data, _ = set_up(owner), set_up(host)
         code = host.asked("InviteFriend", {"name": "anna", "space": SPACE_BYTES})["code"]
         owner.asked("AddFriend", {"code": code, "name": "ben", "space": SPACE_BYTES})
         generations = _write_generations(data, ["friend:ben", str(directory / FOLDER)])
@@ -160,7 +160,7 @@ def write_loss(directory):
     node, folder = TreeNode(directory / "node", copies=1), directory / FOLDER
     files = {name: noise(name, 9000) for name in ("damaged", "intact", "forgotten")}
     try:
-        data = _set_up(node)
+        data = set_up(node)
         _write_node_settings(node)
         data.call("PUT", "/files/damaged", files["damaged"])
         (first_pack,) = pack_files(node.directory / "data")

@@ -12,6 +12,8 @@ the tests pick up. Never edit or regenerate the files of a published release. Th
     single.json, cluster.json        their test credentials, recovery kit and recorded answers
     friends.tar.xz, friends.json     two friends, and an encrypted backup (see backups.py)
     loss.tar.xz, loss.json           a node with an unaccepted loss, and its backup (the same)
+    unfinished.tar.xz, .json         a node that was killed during its jobs (see unfinished.py)
+    absence.tar.xz, .json            a cluster with a node that was off for a month (see absence.py)
 
 single.tar.xz also holds a backup of its node.
 
@@ -29,7 +31,7 @@ from pathlib import Path
 from garage_lite import __version__
 from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
-from tests.release import backups, interface
+from tests.release import absence, backups, interface, unfinished
 from tests.release.answers import changed_answers
 from tests.release.archives import BACKUP_FOLDER, PINNED, pack
 from tests.release.dataset import AFTER_SNAPSHOT
@@ -150,7 +152,7 @@ def write_cluster(target):
     write_manifest(target / "cluster.json", nodes=ids, addresses=addresses, **manifest)
 
 
-def write_with_backups(target, name, write):
+def write_archive(target, name, write):
     directory = SCRATCH / name
     directory.mkdir()
     names, manifest = write(directory)
@@ -176,8 +178,10 @@ def write_release(commit):
     write_interface(target)
     write_single(target)
     write_cluster(target)
-    write_with_backups(target, "friends", backups.write_friends)
-    write_with_backups(target, "loss", backups.write_loss)
+    write_archive(target, "friends", backups.write_friends)
+    write_archive(target, "loss", backups.write_loss)
+    write_archive(target, "unfinished", unfinished.write_unfinished)
+    write_archive(target, "absence", absence.write_absence)
 
 
 def main(commit):

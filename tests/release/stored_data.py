@@ -1,6 +1,7 @@
 """Starts the current code on the data directories of a pinned release."""
 
 import contextlib
+import errno
 import hashlib
 import re
 import shutil
@@ -13,6 +14,7 @@ from tests.release.answers import completion_xml, send
 from tests.release.archives import RELEASES, unpack
 from tests.release.features import FeatureDataset
 from tests.release.nodes import TreeNode, WizardNode, post_form, wait_until_healthy
+from tests.waiting import until
 
 
 @pytest.fixture(params=RELEASES)
@@ -58,11 +60,11 @@ def single(release, tmp_path):
         node.kill()
 
 
-@pytest.fixture
-def three_nodes(release, tmp_path):
-    """The cluster, moved to a new directory and free ports, and its manifest."""
-    manifest = unpack(release, "cluster", tmp_path)
-    nodes = [TreeNode(tmp_path / f"node{number}") for number in range(3)]
+@contextlib.contextmanager
+def stopped_cluster(release, name, directory):
+    """Provide the cluster in an archive, moved to `directory` and free ports, and its manifest."""
+    manifest = unpack(release, name, directory)
+    nodes = [TreeNode(directory / f"node{number}") for number in range(3)]
     ids = dict(zip(nodes, manifest["nodes"], strict=True))
     for node in nodes:
         peers = [f"{ids[peer]}@{peer.settings['public']}" for peer in nodes if peer is not node]
@@ -70,8 +72,34 @@ def three_nodes(release, tmp_path):
         node.configure()
     cluster = ProcessCluster(nodes)
     with refusing(manifest):
-        yield cluster, manifest
-        cluster.stop()
+        try:
+            yield cluster, manifest
+        finally:
+            cluster.stop()
+
+
+@pytest.fixture
+def three_nodes(release, tmp_path):
+    with stopped_cluster(release, "cluster", tmp_path) as cluster_and_manifest:
+        yield cluster_and_manifest
+
+
+@contextlib.contextmanager
+def taking_turns(name):
+    """Wait until no other test uses the fixed addresses that `name` stands for."""
+    with socket.socket(socket.AF_UNIX) as lock:
+
+        def is_locked():
+            try:
+                lock.bind(f"\0garage-lite-test-pinned-{name}")
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                return False
+            return True
+
+        until(is_locked, seconds=300)
+        yield
 
 
 def start(cluster):

@@ -1,10 +1,8 @@
 """The current code continues the backups, friendships and losses of a release (see backups.py)."""
 
 import contextlib
-import errno
 import hashlib
 import os
-import socket
 
 import pytest
 
@@ -14,7 +12,7 @@ from tests.release.backups import FOLDER, friend_node, reported_losses, until_ba
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.people_checks import LONG_SESSIONS, check_second_factor, with_cookie
 from tests.release.released_code import shared_tree
-from tests.release.stored_data import refusing
+from tests.release.stored_data import refusing, taking_turns
 from tests.services.backup.machine import command
 from tests.waiting import until
 
@@ -85,18 +83,7 @@ def test_each_generation_of_an_encrypted_folder_is_restored(release, tmp_path):
 def friends(release, tmp_path):
     """The owner, the host and their manifest. Their addresses are fixed, so tests take turns."""
     manifest = unpack(release, "friends", tmp_path)
-    with socket.socket(socket.AF_UNIX) as lock, contextlib.ExitStack() as stack:
-
-        def is_locked():
-            try:
-                lock.bind("\0garage-lite-test-pinned-friends")
-            except OSError as error:
-                if error.errno != errno.EADDRINUSE:
-                    raise
-                return False
-            return True
-
-        until(is_locked, seconds=300)
+    with taking_turns("friends"), contextlib.ExitStack() as stack:
         stack.enter_context(refusing({"addresses": [SEEN_ADDRESS]}))
         owner, host = (friend_node(tmp_path / x, at) for x, at in manifest["friends"].items())
         stack.callback(owner.kill)
