@@ -1,7 +1,7 @@
 """Measure how long CLI commands take, from process start to exit.
 
     python -m tests.bench.commands [--times 9]
-    TESTED_PROGRAM=dist/garage-lite-0.3.0-amd64 python -m tests.bench.commands
+    TESTED_PROGRAM=dist/garage-lite-0.4.0-amd64 python -m tests.bench.commands
 
 Reports the median CPU and wall time of several runs, against a node with a few buckets. The targets
 are 100 ms for --help (700 ms for the self-extracting single-file build) and 300 ms for any command

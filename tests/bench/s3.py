@@ -6,7 +6,7 @@
                                                             read from AWS_ACCESS_KEY_ID and so on
     python -m tests.bench.s3 --phases put200k --sync-delay-ms 15        as on an SD card
     python -m tests.bench.s3 --phases put_big,get_big,chunked --tls     over HTTPS
-    TESTED_PROGRAM=dist/garage-lite-0.3.0-amd64 python -m tests.bench.s3        the frozen program
+    TESTED_PROGRAM=dist/garage-lite-0.4.0-amd64 python -m tests.bench.s3        the frozen program
 
 Syncs are counted for the temporary node if `cc` is installed. Flushes are those of all disks, so
 they need a quiet machine, or with a delay those of the simulated disk. See syncs.py.

@@ -1,6 +1,6 @@
 """Run heavy work on a small board: a large rclone upload, its download, a scrub and a rebalance.
 
-    TESTED_PROGRAM="python3 packaging/check.py smallboard dist/garage-lite-0.3.0-amd64" \
+    TESTED_PROGRAM="python3 packaging/check.py smallboard dist/garage-lite-0.4.0-amd64" \
         python -m tests.bench.small_board [--gigabytes 5]
 
 The program is limited to 160 MiB of memory and a quarter of one core. For each step, this prints
