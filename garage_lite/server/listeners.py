@@ -107,8 +107,8 @@ async def open_listeners(
 
     They open in this order and close in reverse. Console ports that were already open stay open.
     """
-    config, console = node.config, console_listeners.console
-    admin = admin_context(node, mesh)
+    config, console, admin = node.config, console_listeners.console, admin_context(node, mesh)
+    clock, entropy = node.platform.clock, node.platform.entropy
     backups = BackupService(Host(), node, admin.facts.hostname, console.account.directory)
     backups.offsite_limits = [(node.workers.peer_rate, mesh.uplink_bucket)]
     console_listeners.http_port = config.https.http_bind_addr.port
@@ -130,10 +130,10 @@ async def open_listeners(
         await stop.enter_async_context(in_background(watch_smart(node.disks, console.privileged)))
         await stop.enter_async_context(_watching_voltage(node, admin))
         await stop.enter_async_context(_saving_key_uses(node, admin))
+        await stop.enter_async_context(_checking_copy(node))
         _serve_peers(node, mesh, https, source, admin)
         node_status = await stop.enter_async_context(_publishing_status(mesh, admin))
-        name, clock, entropy = node.key.node.hex()[:16], node.platform.clock, node.platform.entropy
-        traced = tracing(config.admin.trace_sink, name, clock, entropy)
+        traced = tracing(config.admin.trace_sink, node.key.node.hex()[:16], clock, entropy)
         spans = await stop.enter_async_context(traced)
         if spans is not None:
             node.cluster.endpoints.enable_tracing(spans.tracer)
@@ -213,6 +213,11 @@ def _saving_key_uses(
     files = JobFiles(node.monitored_files, f"{top}/{key_uses.DIRECTORY}", marker=f"{top}/metalog")
     commits = node.metadata.commits
     return admin.key_uses.saving(files, admin.clock, node.catalog.key, lambda: commits.records)
+
+
+def _checking_copy(node: Node) -> contextlib.AbstractAsyncContextManager[object]:
+    time_us = node.platform.cluster_time_us or node.platform.clock.now_us
+    return in_background(node.workers.copy_check.run(time_us))
 
 
 def _start_port_mapping(stop: contextlib.AsyncExitStack, admin: AdminContext) -> None:

@@ -44,6 +44,8 @@ def test_a_new_box_is_taken_in(page: Page, node: ConsoleNode) -> None:
     picture(page, "nodes-nearby")
     dialog.get_by_label("Setup code of the box").fill("7KQ2-9MXV")
     dialog.get_by_label("Location").fill("cellar")
+    dialog.get_by_label("Let this home read its files").check()
     dialog.get_by_role("button", name="Add this box").click()
     expect(page.get_by_text("attic has joined this cluster")).to_be_visible()
-    assert sent == [{"host": "192.168.1.77", "port": 80, "code": "7KQ2-9MXV", "zone": "cellar"}]
+    typed = {"code": "7KQ2-9MXV", "zone": "cellar", "offlineReading": True}
+    assert sent == [{"host": "192.168.1.77", "port": 80, **typed}]

@@ -65,6 +65,8 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         expect(page.get_by_text("has only local addresses")).to_be_visible()
         page.get_by_label("Location", exact=True).fill("parents")
         expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
+        page.get_by_label("Let this home read its files").check()
+        picture(page, "join-place")
         form = page.locator("form.card")
         form.dispatch_event("submit")  # shows the form's state while it waits for the response
         expect(page.get_by_role("button", name="Starting the node")).to_be_disabled()
@@ -75,6 +77,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         limit_the_line(page, second)
     settle(boxes)
     assert roles(first) == roles(second) == ["home", "parents"]
+    assert [box.cli("worker", "get", "offline-reading").split()[-1] for box in boxes] == ["0", "1"]
     layout = json.loads(second.cli("json-api", "GetClusterStatus"))
     assert layout["layoutVersion"] == 2
 

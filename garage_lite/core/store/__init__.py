@@ -15,6 +15,7 @@ those of the file service.
     link_usage      what upload links have received
     notifications   this node's durable queues of event notifications
     copy            CopyObject and UploadPartCopy
+    own_copy        read-only views of this node's own rows and blocks
     purge_plan      which writes a purge removes
     restore_plan    what a restore to an earlier time does to each key
     catalog/        cache and transactions for the tables that every node stores

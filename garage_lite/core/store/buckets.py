@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -616,6 +617,12 @@ class Buckets:
             raise NotAllowedHere('Object Lock needs consistency_mode = "consistent".')
 
     # --- contents
+
+    def reading_from(self, tables: TableCoordinator) -> Buckets:
+        """Return a view whose counters come from `tables`."""
+        view = copy(self)
+        view._tables = tables
+        return view
 
     async def counters(self, bucket_id: BucketId) -> Counters:
         """Return the bucket's usage counters."""

@@ -12,6 +12,7 @@
     format_upgrade   moves the store to the current data format once an update is final
     losses           notices losses, and does what follows from them
     high_water       records how far the metadata has come, to detect older metadata
+    copy_check       when this node last had every acknowledged write
     key_uses         when and from where each access key was last used
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers, long jobs and repairs

@@ -31,6 +31,7 @@ from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.block.snapshot_hold import SnapshotHold
 from garage_lite.core.workers.block.usage import LimitCompactionWorker, UsageWorker
+from garage_lite.core.workers.copy_check import CopyCheck
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.losses import LossWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -125,6 +126,7 @@ class Workers:
             partial(self.check_presence, thorough=True),
         )
         self.runner.add(self.losses)
+        self.copy_check = CopyCheck(sync, state, self._lacks_blocks)
 
     def _add_table_workers(
         self,
@@ -273,6 +275,14 @@ class Workers:
         Such a node counts in quorums but is not yet a complete replica.
         """
         return self.sync.is_behind or self.resync.is_fetching
+
+    def _lacks_blocks(self) -> bool:
+        """Return whether blocks that other nodes may have are still to be fetched."""
+        resync = self.resync
+        is_stuck = resync.gate.reason is not None or resync.persistent_errors > len(
+            resync.not_found
+        )
+        return is_stuck or self.is_catching_up() or self.block_moves.has_unchecked_partitions()
 
     async def _on_corrupt_block(self, block: BlockHash) -> None:
         await self.store.write(resync_rows(block, self.store.clock.now_us()) + lost_rows(block))

@@ -3,6 +3,7 @@
 listener    the ports that the console listens on
 app         request routing and access checks
 routes      the table of all pages and endpoints, which is loaded on first use
+offline     reading this node's own copy while it has no quorum
 auth/       account, sessions, origin checks and the audit log
 state/      shared state, request context and page rendering
 handlers/   login, host control, updates, pairing and other endpoints

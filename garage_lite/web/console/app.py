@@ -16,6 +16,7 @@ cross-site page could abuse. All other requests must first pass the Host and Ori
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
@@ -64,6 +65,8 @@ _ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
 _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""
+_OFFLINE_HEADER: Final = "X-Garage-Lite-Offline"
+"""Tells the pages `RequestContext.offline`, so that the banner comes with the first old data."""
 
 
 @cache
@@ -99,6 +102,8 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
     request[MAY_REPEAT] = is_reading and not request.path.startswith("/api/objects/")
     if not response.prepared:
         _finish(response, request)
+        if ctx.offline is not None and ctx.session is not None:
+            response.headers[_OFFLINE_HEADER] = json.dumps(ctx.offline)
     return response
 
 
@@ -169,6 +174,11 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
 async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamResponse:
     """Check who asks, and call `route`, or the Admin API if that is None."""
     request, access = ctx.request, AccessLevel.ADMIN if route is None else route.access
+    node, is_refused = ctx.console.node, False
+    if node is not None and node.admin.workers.copy_check.is_cut_off():
+        from garage_lite.web.console import offline
+
+        is_refused = await offline.enter(ctx, route)
     await identify(ctx)
     if ctx.session is not None:
         request[ACCOUNT] = ctx.user_name
@@ -181,6 +191,8 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
     _identify_operation(ctx, route)
     ctx.on_json = partial(audit.note_fields, ctx)
     ctx.on_json(dict(request.query))
+    if is_refused and ctx.refusal is not None:
+        raise ctx.refusal
     if ctx.is_member and access is AccessLevel.ADMIN:
         from garage_lite.web.console.handlers.member_operations import require_rule
 

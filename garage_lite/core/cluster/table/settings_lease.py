@@ -129,6 +129,7 @@ class SettingsLease:
         self._refreshed_at = float("-inf")
         self._renewal_task: asyncio.Task[None] | None = None
         self._started = False
+        self._has_failed = False
         replica.listen(self._changed)
         cluster.endpoints.serve(RENEW, self._on_renew)
         cluster.endpoints.serve(APPLIED, self._on_applied)
@@ -146,6 +147,11 @@ class SettingsLease:
             return True
         self._used_us = self._clock.monotonic_us()
         return self._used_us < self._until_us
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the lease has expired, and the last round of polling found no quorum."""
+        return self._has_failed and not self.valid
 
     @property
     def receives_writes(self) -> bool:
@@ -224,6 +230,8 @@ class SettingsLease:
                 if not idle and self._here in self._layout.lookup.nodes:
                     with contextlib.suppress(GarageLiteError):
                         await self._renew()
+                else:
+                    self._has_failed = False
                 await asyncio.sleep(RENEW_US / 1_000_000)
         finally:
             self._renewal_task = None
@@ -258,7 +266,8 @@ class SettingsLease:
                 raise Recovering
 
         outcome = await self._calls.write(readers, request, 0)
-        if outcome.verdict() is QuorumResult.DONE:
+        self._has_failed = outcome.verdict() is not QuorumResult.DONE
+        if not self._has_failed:
             return None
         for node in outcome.failed_with(StaleLayout):
             return node

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from copy import copy
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -65,6 +66,12 @@ class CatalogCache:
                 for key, value in zip(keys, values, strict=True):
                     catalog.refresh(key, value)
         return catalog
+
+    def as_last_known(self) -> CatalogCache:
+        """Return a view of the same entries that needs no lease, and so may be out of date."""
+        view = copy(self)
+        view._lease = None
+        return view
 
     @property
     def is_fresh(self) -> bool:

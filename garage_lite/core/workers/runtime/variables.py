@@ -33,8 +33,11 @@ PEER_BANDWIDTH: Final = "peer-bandwidth"
 PEER_BANDWIDTH_MIN: Final = 125_000
 """Below this rate, a client's blocks cannot reach two other nodes before their deadline."""
 SCRUB_TRANQUILITY: Final = "scrub-tranquility"
+OFFLINE_READING: Final = "offline-reading"
+"""1 lets the home network read this node's own copy in the console while it has no quorum."""
 
 NUMBERS: Final[Mapping[str, Bounds]] = {
+    OFFLINE_READING: Bounds(0, 0, 1),
     RESYNC_TRANQUILITY: Bounds(2, 0, 1000),
     RESYNC_WORKER_COUNT: Bounds(1, 1, RESYNC_WORKERS_MAX),
     SCRUB_TRANQUILITY: Bounds(4, 0, 1000),

@@ -49,6 +49,8 @@ async def identify(ctx: RequestContext) -> None:
 
 async def require_accounts(ctx: RequestContext) -> None:
     """Wait until the catalog has every change of an account. Raises AdminError."""
+    if ctx.refusal is not None:
+        raise ctx.refusal
     try:
         await ctx.node.admin.catalog.ensure_fresh()
     except (AdminError, Unavailable) as error:

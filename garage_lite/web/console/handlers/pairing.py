@@ -118,7 +118,9 @@ async def pair(ctx: RequestContext) -> web.StreamResponse:
     roles = ctx.node.admin.layout.history.current.roles
     # The new machine may run a release that does not do this itself.
     zone = existing_spelling(" ".join(zone.split()), {role.zone for role in roles.values()})
-    hostname = await pair_with(ctx.node, ctx.console.entropy, PairingTarget(host, port), code, zone)
+    wishes = {"zone": zone, "offlineReading": more.get("offlineReading") is True}
+    target = PairingTarget(host, port)
+    hostname = await pair_with(ctx.node, ctx.console.entropy, target, code, wishes)
     return as_json({"hostname": hostname})
 
 

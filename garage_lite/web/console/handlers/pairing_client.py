@@ -44,10 +44,15 @@ class PairingTarget(NamedTuple):
 
 
 async def pair_with(
-    node: AttachedNode, entropy: Entropy, target: PairingTarget, code: str, zone: str
+    node: AttachedNode,
+    entropy: Entropy,
+    target: PairingTarget,
+    code: str,
+    wishes: dict[str, object],
 ) -> str:
     """Pair with a new machine, and return its name once it is a node of this cluster.
 
+    `wishes` has its "zone" and "offlineReading". Older releases ignore the latter.
     Raises WrongCode, Unavailable with the machine's reason, or InvalidArgument if the address is
     not on the local network.
     """
@@ -71,7 +76,7 @@ async def pair_with(
         agreed.check(_bytes(reply, "confirmation"))
         made = await mesh.invite(INVITATION_SECONDS)
         invitation = made.with_names(cluster_name(node.admin), node.admin.facts.hostname)
-        sealed = seal(agreed.key, b"A", {"join": encode(invitation), "zone": zone}, entropy.token)
+        sealed = seal(agreed.key, b"A", {"join": encode(invitation), **wishes}, entropy.token)
         reply = await _send_step(session, "enter", {"sealed": sealed.hex()}, ENTER_SECONDS)
         match unseal(agreed.key, b"B", _bytes(reply, "sealed")):
             case {"error": None, "name": str() as name}:

@@ -20,6 +20,7 @@ from garage_lite import __version__
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.wire.pairing.protocol import seal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
+from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.local_network import is_local_client
@@ -87,6 +88,8 @@ async def enter(ctx: RequestContext) -> web.StreamResponse:
     try:
         await _join(ctx, join, zone)
         admin = ctx.node.admin
+        if wanted.get("offlineReading") is True:
+            await admin.workers.variables.set(OFFLINE_READING, "1")
         result = {"error": None, "name": display_name(admin, admin.facts.node)}
     except GarageLiteError as failure:
         result = {"error": failure.message}

@@ -53,7 +53,7 @@ from garage_lite.web.console.state.context import (
 
 async def show_session(ctx: RequestContext) -> web.StreamResponse:
     assert ctx.session is not None
-    node, factor = ctx.console.node, second_factor_of(ctx, ctx.account)
+    node, factor = ctx.console.node and ctx.node, second_factor_of(ctx, ctx.account)
     return as_json(
         {
             "id": ctx.session.id,
@@ -65,8 +65,8 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             and node.admin.features.may_store(Feature.EXTENDED_GRANTS),
             "recoveryCodes": factor and len(factor["recovery"]),
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
-            "hasJobs": await _has_jobs(ctx),
-            "inCluster": node is not None and not node.admin.storage.tables.single_node,
+            "hasJobs": ctx.own_copy is None and await _has_jobs(ctx),
+            "inCluster": node is not None and not node.admin.layout.single_node,
             "language": ctx.language,
             "version": __version__,
             "hostname": None if node is None else node.admin.facts.hostname,

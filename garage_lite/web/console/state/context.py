@@ -221,6 +221,12 @@ class RequestContext:
     """A handler clears this if the request neither changed anything nor was refused."""
     on_json: Callable[[Any], None] = lambda fields: None
     """Called with the body when a handler has parsed it as JSON."""
+    offline: dict[str, Any] | None = None
+    """Set while the node has no quorum: {"obstacle", "since"}. See offline.py."""
+    own_copy: AttachedNode | None = None
+    """If set, it takes the place of the node."""
+    refusal: AdminError | None = None
+    """Why the own copy does not serve this request, although the owner has allowed such reading."""
 
     @property
     def is_member(self) -> bool:
@@ -239,7 +245,7 @@ class RequestContext:
         """The running node. Raises AdminError if the node is not running."""
         if self.console.node is None:
             raise AdminError("ServiceUnavailable", "The node is not running yet.")
-        return self.console.node
+        return self.own_copy or self.console.node
 
     @property
     def progress(self) -> WizardProgress:

@@ -3,6 +3,7 @@
 // Every request carries the session cookie. If the session has expired, the user is sent to the
 // login page and then back.
 import { hasText, loadServerTexts, serverText, t } from "./texts.js";
+import { user } from "./user.js";
 import { useCallback, useEffect, useRef, useState } from "./view.js";
 
 /** A request that was rejected or got no response. `code` is for programs, `text` for users. */
@@ -46,10 +47,19 @@ export async function request(path, { method, query = {}, body, signal, password
     if (error.name === "AbortError") throw error;
     throw new ApiError(0, "Unreachable", error.message);
   }
+  noteOffline(response);
   const text = await response.text();
   if (response.ok) return text ? JSON.parse(text) : null;
   if (response.status !== 401) await loadServerTexts();
   throw responseError(response.status, text);
+}
+
+/** Responses say whether the box has a quorum. The shell listens for changes. */
+function noteOffline({ ok, headers }) {
+  const state = headers.get("X-Garage-Lite-Offline");
+  if ((!ok && !state) || state === (user.offline ?? null)) return;
+  user.offline = state;
+  dispatchEvent(new Event("quorum"));
 }
 
 /** Return the ApiError for an error response. A 401 also redirects to the login page. */

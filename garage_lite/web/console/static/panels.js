@@ -9,8 +9,8 @@ const withTexts = async (module) => (await Promise.all([module, loadPanelTexts()
 export const PANELS = {
   overview: { load: () => import("./panels/overview.js"), icon: "home" },
   buckets: { load: () => withTexts(import("./panels/buckets.js")), icon: "bucket", members: true },
-  keys: { load: () => withTexts(import("./panels/keys.js")), icon: "key", members: true },
-  accounts: { load: () => withTexts(import("./panels/accounts.js")), icon: "person" },
+  keys: { load: () => withTexts(import("./panels/keys.js")), icon: "key", members: true, needsQuorum: true },
+  accounts: { load: () => withTexts(import("./panels/accounts.js")), icon: "person", needsQuorum: true },
   nodes: { load: () => withTexts(import("./panels/nodes.js")), icon: "nodes" },
   settings: { load: () => withTexts(import("./panels/settings.js")), icon: "settings", members: true },
 };

@@ -7,14 +7,22 @@ import { Toasts } from "./parts/toasts.js";
 import { UploadList } from "./parts/upload-list.js";
 import { to, useRoute } from "./router.js";
 import { loadPanelTexts, t } from "./texts.js";
-import { user } from "./user.js";
-import { html, useEffect, useErrorBoundary, useState } from "./view.js";
+import { isReadOnly, offlineState, user } from "./user.js";
+import { html, useEffect, useErrorBoundary, useLayoutEffect, useState } from "./view.js";
 
 const LOGO = `${new URL("./icon.svg", import.meta.url).pathname}#logo`;
 
+/** Without a quorum, only the box's own administrator has more than the files. */
+function isOffered(name) {
+  if (isReadOnly()) return name === "buckets" || (!user.account && !PANELS[name].needsQuorum);
+  return user.administrator || PANELS[name].members;
+}
+
 export function Shell() {
+  const [, render] = useState();
+  useLayoutEffect(() => addEventListener("quorum", render), []);
   const { parts, query } = useRoute();
-  const names = Object.keys(PANELS).filter((each) => user.administrator || PANELS[each].members);
+  const names = Object.keys(PANELS).filter(isOffered);
   const [name, ...rest] = names.includes(parts[0]) ? parts : [names[0]];
   return html`
     <div class="frame">
@@ -30,9 +38,18 @@ export function Shell() {
             <${Icon} name="leave" /><span>${t("shell.log_out")}</span></button></form></li></ul>
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
-      <main id="main" tabindex="-1"><${LazyPanel} key=${name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
+      <main id="main" tabindex="-1">${user.offline && html`<${Offline} />`}
+        <${LazyPanel} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${Thumbnails} /><${UploadList} /></div>
     </div>`;
+}
+
+function Offline() {
+  const [{ OfflineBanner }, set] = useState({});
+  useEffect(() => {
+    loadPanelTexts().then(() => import("./parts/offline.js")).then(set);
+  }, []);
+  return OfflineBanner && html`<${OfflineBanner} ...${offlineState()} />`;
 }
 
 /** Load the list of jobs on files once there is one. */

@@ -1,7 +1,7 @@
 // Translations, and locale-aware formatting of numbers, sizes and times.
 //
 // The server merges the texts from locales/<language>/*.json. `{name}` is a placeholder. A text
-// that depends on a number `n` has the plural forms `key.one` and `key.other`. The values `why`,
+// that depends on a number `n` has the plural suffixes `.one` and `.other`. The values `why`,
 // `reason` and `message` are messages of the server, and are translated too.
 
 export const LANGUAGES = { en: "English", fr: "Français" };

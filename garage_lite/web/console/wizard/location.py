@@ -11,9 +11,10 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.wire.pairing.invitation import decode
+from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import SetupPlan
-from garage_lite.web.console.state.page import button, field, notice, see_other
+from garage_lite.web.console.state.page import button, checkbox, field, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import old_disk
 from garage_lite.web.console.wizard.steps import step, step_page
@@ -35,7 +36,9 @@ async def start_node(ctx: RequestContext) -> web.StreamResponse:
     zone = " ".join(fields.get("zone", "").split())[:NAME_LENGTH_MAX]
     spot = fields.get("spot", "")
     spot = spot if _COORDINATES.fullmatch(spot) else ""
-    await ctx.progress.save_drafts(name=name, zone=zone, spot=spot)
+    await ctx.progress.save_drafts(
+        name=name, zone=zone, spot=spot, offline=fields.get("offline", "")
+    )
     if not zone:
         return _page(ctx, ctx.progress.drafts, wrong_zone=ctx.t("place.no_zone"))
     drafts = ctx.progress.drafts
@@ -50,6 +53,8 @@ async def start_node(ctx: RequestContext) -> web.StreamResponse:
     )
     try:
         await old_disk.remember(ctx, await ctx.machine.set_up(plan))
+        if drafts["offline"]:
+            await ctx.node.admin.workers.variables.set(OFFLINE_READING, "1")
     except GarageLiteError as error:
         return _page(ctx, drafts, failure=error.message)
     if drafts.get("join"):
@@ -87,6 +92,9 @@ def _page(
             f'type="text" maxlength="{NAME_LENGTH_MAX}" autocomplete="off"'
             f' value="{escape(drafts.get("name", ""))}"',
         )
+        + "<div>"
+        + checkbox("offline", t("offline.allow"), checked=bool(drafts.get("offline")))
+        + f'<p class="hint">{escape(t("offline.allow_hint"))}</p></div>'
         + notice(t("place.joins" if joins else "place.alone"))
         + f"{button(t('place.start'))}</form>"
     )

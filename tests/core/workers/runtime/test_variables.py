@@ -22,6 +22,7 @@ def test_variables_are_checked_and_kept() -> None:
     async def scenario() -> None:
         node = await Node.open()
         assert node.variables.all() == {
+            "offline-reading": "0",
             "peer-bandwidth": "0",
             "resync-bandwidth": "0",
             "resync-tranquility": "2",
@@ -44,7 +45,7 @@ def test_variables_are_checked_and_kept() -> None:
         ]:
             with pytest.raises(InvalidArgument):
                 await node.variables.set(name, value)
-        with pytest.raises(InvalidArgument, match="there are peer-bandwidth, resync-bandwidth"):
+        with pytest.raises(InvalidArgument, match="there are offline-reading, peer-bandwidth"):
             node.variables.get("colour")
         assert LiveVariables(node.state)[RESYNC_WORKER_COUNT] == 8
         assert node.variables.get(RESYNC_WORKER_COUNT) == "8"

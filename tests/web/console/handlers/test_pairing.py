@@ -81,7 +81,12 @@ def zones(visitor: Visitor) -> list[str]:
 @pytest.mark.timeout(600)
 def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: Appliance) -> None:
     visitor, code = Visitor(node), box.setup_code()
-    wanted = {"host": "127.0.0.1", "port": box.console_port, "zone": "cellar"}
+    wanted = {
+        "host": "127.0.0.1",
+        "port": box.console_port,
+        "zone": "cellar",
+        "offlineReading": True,
+    }
     wrong = code[:-1] + ("A" if code[-1] != "A" else "B")
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": wrong})
     assert status == 400 and "not the code" in told["message"]
@@ -101,6 +106,8 @@ def test_a_box_is_taken_in_by_its_code_and_by_no_other(node: ConsoleNode, box: A
     until(lambda: "cellar" in zones(visitor), JOINED_SECONDS_MAX, pause=0.2)
     roles = visitor.ask("GET", "/v2/GetClusterLayout")[1]["roles"]
     assert [told["hostname"]] in [role["tags"] for role in roles]
+    assert box.cli("worker", "get", "offline-reading").split()[-1] == "1"
+    assert node.cli("worker", "get", "offline-reading").split()[-1] == "0"
     status, told = visitor.ask("POST", "/api/pairing/adopt", {**wanted, "code": code})
     assert status == 503 and "has already been set up" in told["message"]
 

@@ -9,7 +9,7 @@ import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
 import { bucketName } from "../typed.js";
-import { user } from "../user.js";
+import { isReadOnly, user } from "../user.js";
 import { html, useState } from "../view.js";
 import { quotaText } from "./accounts/grants.js";
 import { AccountQuota } from "./bucket/quotas.js";
@@ -23,8 +23,10 @@ const SECONDS = 15;
 
 const fetchBuckets = async (signal) => sortedBy(await readAll("ListBucketsInfo", signal), nameOf);
 
+const mayTransfer = () => user.administrator && !isReadOnly();
+
 export function Panel({ parts, query }) {
-  if (parts[0] === "transfer" && user.administrator) return html`<${TransferPage} />`;
+  if (parts[0] === "transfer" && mayTransfer()) return html`<${TransferPage} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`
     : html`<${Buckets} query=${query} />`;
@@ -40,10 +42,11 @@ function Buckets({ query }) {
   );
   const create =
     createsBuckets &&
+    !isReadOnly() &&
     html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
   return html`
     <header class="spread"><${Title}>${t("shell.buckets")}<//><div class="row">
-      ${user.administrator && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
+      ${mayTransfer() && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) =>
       buckets.length
         ? html`<${SearchAll} buckets=${buckets} query=${query}>${(named) => html`<${Table} buckets=${named} />`}<//>`

@@ -26,6 +26,7 @@ import { Logins } from "./settings/logins.js";
 import { Addresses, Maintenance } from "./settings/maintenance.js";
 import { NewBuckets } from "./settings/new-buckets.js";
 import { NotificationTargets } from "./settings/notification-targets.js";
+import { OfflineReading } from "./settings/offline-reading.js";
 import { AutoUpdate } from "./settings/auto-update.js";
 import { SystemUpdates } from "./settings/system-updates.js";
 import { Update } from "./settings/update.js";
@@ -34,7 +35,7 @@ const THEMES = ["", "light", "dark"];
 const PAGES = {
   backups: [Backup, Friends, Kit, TransferLink],
   disks: [Disks],
-  network: [DomainCard, Addresses, DynamicDns, Bandwidth],
+  network: [DomainCard, Addresses, DynamicDns, Bandwidth, OfflineReading],
   alerts: [Alerts, Heartbeat, NotificationTargets],
   security: [UserName, Password, Logins, NewBuckets, ClusterKey, Audit],
   system: [Appearance, AutoUpdate, Update, SystemUpdates, Host, Maintenance, About],

@@ -6,7 +6,7 @@ import { Title } from "../../parts/title.js";
 import { loadStyle } from "../../photos/dom.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
-import { seesVersions, user } from "../../user.js";
+import { isReadOnly, seesVersions, user } from "../../user.js";
 import { html, useEffect, useState } from "../../view.js";
 import { nameOf } from "./name.js";
 import { PublicWriteWarning } from "./policy.js";
@@ -39,7 +39,7 @@ async function loadBucket(id) {
 
 export function Bucket({ id, tab, query }) {
   const result = useQuery(() => loadBucket(id), [id], 30);
-  const tabs = tabsOf(result.data?.member);
+  const tabs = isReadOnly() ? ["files"] : tabsOf(result.data?.member);
   const current = tabs.includes(tab) ? tab : "files";
   const view = Object.hasOwn(FILE_VIEWS, tab) ? tab : current;
   // Applications change the bucket too, so each view starts from its present state.

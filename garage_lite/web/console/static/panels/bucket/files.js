@@ -6,7 +6,7 @@ import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { isSystemFile, mediaKind } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
-import { mayWrite, mayWriteBelow } from "../../user.js";
+import { isReadOnly, mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
 import { DropZone, UploadWatcher, useAdding } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
@@ -106,12 +106,13 @@ function SelectionActions({ bucket, at, selection, open, packing, download }) {
     ? mayWriteBelow(bucket, at)
     : keys.every((key) => mayWrite(bucket, key));
   const isReadable = keys.every((key) => isGiven(bucket, key));
+  const mayCopy = isReadable && !isReadOnly();
   return html`<${SelectionBar} selection=${selection}>
     <button class="button small" disabled=${packing || !isReadable} onClick=${download}><${Icon} name="down" />
       ${t("download")}</button>
     <button class="button small" disabled=${!isWritable} onClick=${() => open("move")}><${Icon} name="move" />
       ${t("browser.move")}</button>
-    <button class="button small" disabled=${!isReadable} onClick=${() => open("copy")}><${Icon} name="copy" />
+    <button class="button small" disabled=${!mayCopy} onClick=${() => open("copy")}><${Icon} name="copy" />
       ${t("browser.copy")}</button>
     <button class="button small danger" disabled=${!isWritable} onClick=${() => open("delete")}><${Icon} name="trash" />
       ${t("delete")}</button><//>`;

@@ -7,6 +7,7 @@ import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { mediaKind } from "../../photos/kinds.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
+import { isReadOnly } from "../../user.js";
 import { html, useEffect, useLayoutEffect, useState } from "../../view.js";
 import { contentOf, kindOf } from "./browser/content.js";
 import { decodeText } from "./browser/decode.js";
@@ -60,9 +61,9 @@ export function Preview({ bucket, object, folder, open, close }) {
         <dt>${t("files.modified")}</dt><dd>${dateTime(object.modified)}</dd>
         <dt class="wide-only">${t("preview.key")}</dt><dd class="mono wide-only">${sanitizeName(object.key)}</dd></dl>
       <div class="actions">
-        ${action("delete", "trash", "delete", "danger quiet")}
+        ${!isReadOnly() && action("delete", "trash", "delete", "danger quiet")}
         ${bucket.versioning && action("history", "history", "versions.history")}
-        ${action("share", "share", "share")}
+        ${!isReadOnly() && action("share", "share", "share")}
         <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}>
           ${label("down", "download")}</a>
         <button class="button" onClick=${close}>${t("close")}</button></div>

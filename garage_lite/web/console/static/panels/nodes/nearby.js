@@ -6,6 +6,7 @@ import { Notice } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { OfflineChoice } from "../settings/offline-reading.js";
 
 const SECONDS = 10;
 
@@ -14,8 +15,8 @@ export function Nearby() {
   const [chosen, setChosen] = useState(null);
   const [added, setAdded] = useState([]); // their last announcement may still say that they are new
   const machines = data.filter((machine) => machine.isNew && machine.hosts.length > 0 && !added.includes(machine.instance));
-  const pair = async ({ code, zone }) => {
-    const { hostname } = await request("/api/pairing/adopt", { body: { host: chosen.hosts[0], port: chosen.port, code, zone } });
+  const pair = async ({ code, zone, offline }) => {
+    const { hostname } = await request("/api/pairing/adopt", { body: { host: chosen.hosts[0], port: chosen.port, code, zone, offlineReading: Boolean(offline) } });
     setAdded((before) => [...before, chosen.instance]);
     toast(t("nearby.done", { name: hostname || chosen.name }));
   };
@@ -27,7 +28,7 @@ export function Nearby() {
     ${chosen && html`<${FormDialog} key="dialog" title=${t("nearby.take_in")} action=${t("nearby.take_in")} close=${() => setChosen(null)} submit=${pair}>
       <p>${t("nearby.hint")}</p>
       <${Field} label=${t("nearby.code")} name="code" required autofocus autocomplete="off" autocapitalize="characters" spellcheck="false" placeholder="7KQ2-9MXV" />
-      <${ZoneField} /><${SecondNodeWarning} /><//>`}`;
+      <${ZoneField} /><${OfflineChoice} /><${SecondNodeWarning} /><//>`}`;
 }
 
 /** Tells the owner of a single node that a second one makes writes depend on both. */

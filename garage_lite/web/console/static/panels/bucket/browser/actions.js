@@ -2,7 +2,7 @@
 import { Dialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { mayWrite, seesVersions, user } from "../../../user.js";
+import { isReadOnly, mayWrite, seesVersions, user } from "../../../user.js";
 import { html } from "../../../view.js";
 import { contentOf } from "./content.js";
 import { baseName, isFolder, parentOf } from "./folder.js";
@@ -15,6 +15,7 @@ export function Actions({ bucket, entry, open, archive, close }) {
     <button class="button quiet ${style}" onClick=${() => open(dialog, entry)}><${Icon} name=${icon} />${t(text)}</button>`;
   const isWritable = mayWrite(bucket, key);
   const mayRename = mayWrite(bucket, parentOf(key)); // The new name is in the folder above.
+  const mayShare = isGiven(bucket, key) && !isReadOnly();
   const download = html`<${Icon} name="down" />${t("download")}`;
   return html`<${Dialog} title=${sanitizeName(baseName(key))} close=${close}>
     <div class="entry-menu">
@@ -26,12 +27,12 @@ export function Actions({ bucket, entry, open, archive, close }) {
             }}>${download}</button>`
           : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`
       }
-      ${isGiven(bucket, key) && item("share", "share", "share")}
-      ${isFolder(key) && user.administrator && item("people", "person", "people.share")}
+      ${mayShare && item("share", "share", "share")}
+      ${mayShare && isFolder(key) && user.administrator && item("people", "person", "people.share")}
       ${!isFolder(key) && bucket.versioning && seesVersions(bucket, key) && item("history", "history", "versions.history")}
       ${mayRename && item("rename", "edit", "browser.rename")}
       ${isWritable && item("move", "move", "browser.move")}
-      ${isGiven(bucket, key) && item("copy", "copy", "browser.copy")}
+      ${mayShare && item("copy", "copy", "browser.copy")}
       ${isWritable && item("delete", "trash", "delete", "danger")}
     </div>
     ${isWritable && !mayRename && html`<p class="hint">${t("browser.rename_above")}</p>`}

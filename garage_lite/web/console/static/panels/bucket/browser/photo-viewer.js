@@ -3,7 +3,7 @@ import { withToast } from "../../../parts/toasts.js";
 import { loadStyle } from "../../../photos/dom.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { t } from "../../../texts.js";
-import { mayWrite } from "../../../user.js";
+import { isReadOnly, mayWrite } from "../../../user.js";
 import { html, useEffect, useLayoutEffect, useRef } from "../../../view.js";
 import { photoOf } from "./content.js";
 import { canMake, thumbnailFor } from "./thumbnails.js";
@@ -55,7 +55,7 @@ export function PhotoViewer({ bucket, object, folder, open, close }) {
         more: () => latest.current.hasMore && !latest.current.error && latest.current.more(),
         texts: Object.fromEntries(TEXTS.map((name) => [name, t(`viewer.${name}`)])),
         actions: {
-          share: ({ entry }) => open("share", entry),
+          ...(!isReadOnly() && { share: ({ entry }) => open("share", entry) }),
           actions: ({ entry }) => open("actions", entry),
         },
         // The original is in the browser's cache now, so its thumbnail costs no download.

@@ -3,7 +3,7 @@ import { Icon } from "../../../parts/icon.js";
 import { SearchBox } from "../../../parts/list.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { mayWrite, user } from "../../../user.js";
+import { isReadOnly, mayWrite, user } from "../../../user.js";
 import { html, useState } from "../../../view.js";
 import { nameOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
@@ -49,11 +49,13 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
         }
         ${
           isGiven(bucket, at) &&
+          !isReadOnly() &&
           html`<button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
           ${t("links.share_folder")}</button>`
         }
         ${
           user.administrator &&
+          !isReadOnly() &&
           html`<button class="button" onClick=${() => open("people", { key: at })}><${Icon} name="person" />
           ${t("people.share")}</button>`
         }
