@@ -23,7 +23,7 @@ async function offerPlaces(joinString) {
   if (!zones.length) return;
   list.prepend(...zones.map((name) => new Option(name)));
   const textContent = t("zones.existing", { names: zones.join(", ") });
-  list.after(Object.assign(document.createElement("p"), { className: "hint", textContent }));
+  zone.parentElement.after(Object.assign(document.createElement("p"), { className: "hint", textContent }));
 }
 // If the cluster is unreachable, starting the node reports that.
 if (zone.dataset.join) offerPlaces(zone.dataset.join).catch(console.warn);
