@@ -52,7 +52,7 @@ async def troubles(context: Context, api: Api) -> int:
     )
     context.json.show({"troubles": found, "health": health})
     if not context.json.is_wanted:  # The result has them.
-        print_file_system_warnings(found)
+        print_warnings(found)
     remarks = _remarks(found)
     if "notices" not in found:  # the node runs a release that reports none
         remarks += await _remarks_from_status(api, health)
@@ -75,12 +75,15 @@ async def troubles(context: Context, api: Api) -> int:
     return 1
 
 
-def print_file_system_warnings(found: ListClusterTroublesResponse) -> None:
+def print_warnings(found: ListClusterTroublesResponse) -> None:
     """Print them to stderr. They are no problems, and scripts read the output and the exit code."""
     sys.stdout.flush()
     for each in found.get("fileSystemWarnings", ()):
         if each["risk"] in {risk.value for risk in Risk}:
             print(printable(f"Warning: {each['name']}: {file_system_text(each)}"), file=sys.stderr)
+    if names := ", ".join(found.get("onlyPaths", ())):
+        text = translate(LANGUAGE, "relay.only_path", names=names)
+        print(printable(f"Warning: {text}"), file=sys.stderr)
 
 
 async def _remarks_from_status(api: Api, health: GetClusterHealthResponse) -> list[str]:
@@ -100,10 +103,11 @@ def summary_lines(found: ListClusterTroublesResponse, without: Container[str]) -
 
 
 def _remarks(found: ListClusterTroublesResponse, without: Container[str] = ()) -> list[str]:
-    notices = [each for each in found.get("notices", ()) if each["kind"] not in without]
     lines = [
-        notice_text(each["kind"], each["names"], megabytes=each.get("megabytes", 0))
-        for each in notices
+        notice_text(kind, each["names"], megabytes=each.get("megabytes", 0))
+        for each in found.get("notices", ())
+        if (kind := NoticeKind.CUT_OFF.value if each.get("mayBeOn") else each["kind"])
+        not in without
     ]
     lines += map(zone_warning_text, found.get("zoneWarnings", ()))
     return [printable(line) for line in lines]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.remote.health import print_file_system_warnings, summary_lines
+from garage_lite.cli.remote.health import print_warnings, summary_lines
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
@@ -75,7 +75,7 @@ async def status(context: Context, api: Api) -> None:
         if node.get("catchingUp"):
             print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
     if troubles is not None:
-        print_file_system_warnings(troubles)
+        print_warnings(troubles)
         _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):

@@ -190,6 +190,8 @@ TURNED_OFF: Final = "turnedOff"
 """The detail of a backup's condition that has ended because its schedule was removed."""
 IS_BACK: Final = "isBack"
 """The detail of an ended outage that says whether the node came back or was removed."""
+MAY_BE_ON: Final = "mayBeOn"
+"""The detail of an outage of a node that was reached only through nodes that are down."""
 IS_RETIRED: Final = "isRetired"
 """The detail of a disk's condition that has ended because the node no longer uses the disk."""
 SUPPORT_HAS_ENDED: Final = "hasEnded"
@@ -224,6 +226,8 @@ class HealthCondition:
             return f"disk_emptied_{self.detail.get('outcome')}"
         if IS_BACK in self.detail:
             return "node_back" if self.detail[IS_BACK] else "node_removed"
+        if self.detail.get(MAY_BE_ON):
+            return "node_cut_off"
         if self.detail.get(IS_RETIRED):
             return "disk_retired"
         if self.kind is ConditionKind.DISK_FAILED and self._is_unavailable_disk:
@@ -297,6 +301,8 @@ class NodeObservation:
     clock_ahead_seconds: float | None = None
     """Clock offset from this node, for a peer that suspends writes because it distrusts its
     clock."""
+    is_cut_off: bool = False
+    """Whether it was reached only through nodes that are down."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -445,7 +451,7 @@ def _peer_conditions(
         # An active condition lasts until the node responds, even if the reporter restarts or
         # changes.
         if not seen.is_up and (away >= observed.down_after_seconds or off.key in open_keys):
-            yield off
+            yield replace(off, detail=off.detail | {MAY_BE_ON: True}) if seen.is_cut_off else off
         if seen.is_up and seen.clock_ahead_seconds is not None:
             detail = {"name": observed.name_of(seen.id), "seconds": round(seen.clock_ahead_seconds)}
             if abs(seen.clock_ahead_seconds) <= SKEW_SECONDS:

@@ -17,6 +17,7 @@ class NoticeKind(Enum):
 
     NO_LAYOUT = "no_layout"
     OFFLINE = "offline"
+    CUT_OFF = "cut_off"
     NO_REPORT = "no_report"
     ALARM = "alarm"
     RECOVERING = "recovering"
@@ -45,6 +46,8 @@ class NodeProgress:
 
     name: str
     is_up: bool = True
+    is_cut_off: bool = False
+    """It is not up, but may well be running, because the nodes that relayed for it are down."""
     is_joining: bool = False
     """It stores data in the newest layout version, but not in the oldest active one."""
     is_retiring: bool = False
@@ -84,7 +87,7 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
 
 def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
     if not node.is_up:
-        yield NoticeKind.OFFLINE
+        yield NoticeKind.CUT_OFF if node.is_cut_off else NoticeKind.OFFLINE
         return
     if node.is_silent:
         yield NoticeKind.NO_REPORT

@@ -107,6 +107,9 @@ class Situation:
     """The nodes that are down, and whose data the layout change needs."""
     is_factor_automatic: bool = False
     """Whether the replication factor follows the number of storage nodes."""
+    cut_off: Collection[str] = ()
+    """The nodes that may well be running, but were reached only through nodes that are down. Their
+    owners see the same outage, and two sides that each go on alone would be two clusters."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +155,10 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
     if minutes := condition.detail.get("freeingMinutes"):
         yield RemedyAction("wait_for_space" if minutes == 1 else "wait_longer_for_space")
     match condition.kind:
+        case ConditionKind.NODE_OFF | ConditionKind.LAYOUT_STUCK if (
+            condition.node in situation.cut_off
+        ):
+            yield _new_address(condition.node)
         case ConditionKind.NODE_OFF:
             yield from _node_off(condition.node, _ignoring_running_change(situation))
         case ConditionKind.LAYOUT_STUCK:
@@ -260,21 +267,23 @@ def _ignoring_running_change(situation: Situation) -> Situation:
 
 def _node_off(node: str, situation: Situation) -> Iterator[RemedyAction]:
     yield RemedyAction("wait")
-    yield RemedyAction(
-        "new_address",
-        (AdminCall("ConnectClusterNodes", {"nodes": [f"{node}@$address"]}),),
-        asks_for=("address",),
-    )
+    yield _new_address(node)
     stores = any(role.node == node and role.capacity is not None for role in situation.roles)
     if stores:
         yield _restoration(situation)
     shrinking = _shrinking(situation) if stores else ()
-    for action in (*_replacements(node, situation), *_removal(node, situation), *shrinking):
+    changes = (*_replacements(node, situation), *_removal(node, situation), *shrinking)
+    for action in () if situation.cut_off else changes:
         if stores and not situation.safety.least and action.refusal is None:
             yield replace(action, calls=(), refusal=UnavailableReason.LAST_COPY)
         else:
             yield action
     yield RemedyAction("shut_out", (AdminCall("RemoveClusterNode", {"id": node}),), is_final=True)
+
+
+def _new_address(node: str) -> RemedyAction:
+    call = AdminCall("ConnectClusterNodes", {"nodes": [f"{node}@$address"]})
+    return RemedyAction("new_address", (call,), asks_for=("address",))
 
 
 def _restoration(situation: Situation) -> RemedyAction:
@@ -352,6 +361,8 @@ def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
     up its data is offered only if skipping it was not enough.
     """
     yield RemedyAction("switch_on")
+    if situation.cut_off:
+        return
     removal = tuple(_removal(node, situation))
     yield from removal
     allow = node in situation.to_give_up

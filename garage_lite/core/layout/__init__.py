@@ -11,6 +11,7 @@ no I/O and must not know connections or which nodes are up.
     lookup       replicas and quorum sizes for reads and writes
     zones        recognizes different spellings of one zone name
     durability   which failures a version survives
+    links        which nodes depend on a relay
     lost_nodes   whether every file is safe without the nodes that are offline
     takeover     a single node's layout under a new node id
     statistics   capacity and data movement of a computed version

@@ -37,7 +37,9 @@ FORGET_MS: Final = 10 * 24 * 3_600_000
 DIAL_FIRST_MS: Final = 500
 DIAL_MAX_MS: Final = 60_000
 RELAYED_MS: Final = 120_000
-"""Interval between direct dials of a node that is linked through a relay."""
+"""Longest interval between direct dials of a node that is linked through a relay."""
+RELAYED_PAIRS_MAX: Final = 32
+"""Maximum number of relayed pairs that a node remembers or reports. They must fit into a ping."""
 YIELD_MS: Final = 1_500
 """The node with the greater id waits this long before dialling, so that simultaneous dials are
 rare."""
@@ -89,6 +91,8 @@ class PeerBook:
     def __init__(self, me: NodeId) -> None:
         self._me = me
         self.nodes: dict[NodeId, PeerEntry] = {}
+        self.relayed: dict[NodeId, int | None] = {}
+        """The nodes whose last link went through a relay, with its start, or None if it is down."""
 
     # --- learning addresses
 
@@ -147,7 +151,13 @@ class PeerBook:
         known = self.nodes.setdefault(node, PeerEntry())
         known.linked = frozenset(addresses)
         if relayed and not known.relayed:
-            known.dial_at_ms = now_ms + RELAYED_MS
+            # The node that opened the link could not dial, but the other one may be able to.
+            known.dial_at_ms = now_ms + DIAL_FIRST_MS
+            self.relayed[node] = now_ms
+            if len(self.relayed) > RELAYED_PAIRS_MAX:
+                del self.relayed[next(iter(self.relayed))]
+        elif not relayed:
+            self.relayed.pop(node, None)
         known.relayed = relayed
         known.seen_ms, known.attempts = now_ms, 0
         for address in known.linked:
@@ -163,6 +173,8 @@ class PeerBook:
         self._refresh(known, now_ms)
         known.linked = None
         known.relayed = False
+        if node in self.relayed:
+            self.relayed[node] = None
         known.attempts = 0
         yielding = YIELD_MS if self._me > node else 0
         known.dial_at_ms = now_ms + yielding + int(DIAL_FIRST_MS * fraction)
@@ -247,11 +259,9 @@ class PeerBook:
             if address in known.addresses:
                 known.addresses[address].failures += 1
         known.attempts += 1
-        pause = backoff(known.attempts, DIAL_FIRST_MS, DIAL_MAX_MS)
+        pause = backoff(known.attempts, DIAL_FIRST_MS, RELAYED_MS if known.relayed else DIAL_MAX_MS)
         if tried is not None and not known.addresses.keys() <= set(tried):
             pause = DIAL_FIRST_MS
-        elif known.relayed:
-            pause = RELAYED_MS
         known.dial_at_ms = now_ms + int(pause * (0.5 + fraction / 2))
 
     # --- gossip
@@ -304,6 +314,7 @@ class PeerBook:
     def forget(self, node: NodeId) -> None:
         """Drop a node that was removed from the cluster."""
         self.nodes.pop(node, None)
+        self.relayed.pop(node, None)
 
     def expire(self, now_ms: int, kept: Collection[NodeId]) -> list[NodeId]:
         """Drop and return the nodes that have gone unseen for FORGET_MS, except `kept` and

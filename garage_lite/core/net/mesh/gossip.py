@@ -19,7 +19,7 @@ from typing import Any, Final
 import msgpack
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.ids import NodeId
+from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.net.mesh.admission import Admission, StateStore
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.ports import Clock
@@ -42,6 +42,8 @@ PEERS_STATE: Final = "peers"
 _SAVED: Final = "peers_saved"
 """Time at which the peer list was saved, in ms since the Unix epoch. The ages in the list are
 relative to it."""
+_RELAYED: Final = "peers_relayed"
+"""The concatenated ids of the nodes whose last link went through a relay."""
 _DOWNTIME_MS_MAX: Final = FORGET_MS // 2
 """Cap on the downtime that is added to those ages, so that a node still knows its peers after a
 long outage."""
@@ -75,6 +77,7 @@ class Gossip:
         self._members_changed = False
         self._dirty = False
         """Whether the peer book has unsaved changes."""
+        self._saved_relayed = b""
         self._turn = 0
         self._own = own
         admission.on_change(self._mark_members_changed)
@@ -82,6 +85,9 @@ class Gossip:
     def load(self, state_store: StateStore) -> None:
         """Load the peer list that was saved before the restart."""
         self._state_store = state_store
+        self._saved_relayed = ids = state_store.get(_RELAYED) or b""
+        for at in range(0, len(ids), NODE_ID_BYTES):
+            self._book.relayed[NodeId(ids[at : at + NODE_ID_BYTES])] = None
         row = state_store.get(PEERS_STATE)
         if row is None:
             return
@@ -111,6 +117,10 @@ class Gossip:
             saved_ms = self._clock.now_ms()
             await self._state_store.set(PEERS_STATE, packed)
             await self._state_store.set(_SAVED, saved_ms.to_bytes(8, "big"))
+        ids = b"".join(sorted(self._book.relayed))
+        if self._state_store is not None and ids != self._saved_relayed:
+            await self._state_store.set(_RELAYED, ids)
+            self._saved_relayed = ids
 
     def mark_changed(self, nodes: Collection[NodeId]) -> None:
         """Schedule the changes to these nodes to be forwarded and saved."""
@@ -158,10 +168,10 @@ class Gossip:
         while True:
             if not await wait_for_event(self._news, ROUND_SECONDS):
                 await self._exchange_with_one()
-                continue
-            await asyncio.sleep(COALESCE_SECONDS)
-            self._news.clear()
-            await self._broadcast_changes()
+            else:
+                await asyncio.sleep(COALESCE_SECONDS)
+                self._news.clear()
+                await self._broadcast_changes()
             try:
                 await self.save()
             except NodeError as error:

@@ -152,7 +152,9 @@ class HelloExchange:
         self._admission.check(mesh_link.node)
         before = self._book.nodes.get(mesh_link.node)
         is_news = before is None or before.seen_ms is None
+        was_relayed = mesh_link.node in self._book.relayed
         is_new = self._links.add(mesh_link)
+        is_news |= was_relayed != (mesh_link.node in self._book.relayed)
         for address in mesh_link.addresses:
             is_news |= self._book.learn(
                 mesh_link.node, address, AddressSource.FIRST_HAND, self._local.monotonic_ms()

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from typing import Any
+from typing import Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.errors import InvalidArgument
@@ -52,10 +52,14 @@ from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.hello import Facts
 from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.pairing.invitation import Invitation
-from garage_lite.core.wire.peer_book import AddressSource, PeerBook
+from garage_lite.core.wire.peer_book import RELAYED_PAIRS_MAX, AddressSource, PeerBook
 from garage_lite.core.wire.send_queue import NORMAL, URGENT
 
 log = logging.getLogger(__name__)
+
+RELAYED_FACT: Final = "relayed"
+"""[[node id, node id, age of their relayed link in ms, or 0 if it is down], ...]"""
+_PORT_CHOICE: Final = "port_choice"
 
 
 class Mesh:
@@ -81,6 +85,9 @@ class Mesh:
         self.network_key = settings.network_key
         self._settings = settings
         self._endpoints = endpoints
+        self._state_store: StateStore | None = None
+        self.port_choice: bool | None = None
+        """Whether to open the router's port, if the owner chose that without a quorum."""
         self._clock = clock
         self._tasks = TaskSet(lambda error: log.error("a task of the mesh failed", exc_info=error))
         self._wake = wake = asyncio.Event()
@@ -105,7 +112,8 @@ class Mesh:
         )
         self._join_server = join_server = JoinServer(local, admission, book, links.connected)
         self._invited = {PREVIEW: join_server.preview, JOIN: join_server.join}
-        self._relays = relays = Relays(links, self._server.accept)
+        self._relays = relays = Relays(links, self._server.accept, clock)
+        local.facts[RELAYED_FACT] = self._relayed_pairs
         self._hellos = HelloExchange(
             local, admission, book, links, relays, self._gossip, warnings, self._tasks.spawn
         )
@@ -155,6 +163,8 @@ class Mesh:
 
         Raises StartupError, StorageFailed.
         """
+        self._state_store = state_store
+        self.port_choice = {b"1": True, b"0": False}.get(state_store.get(_PORT_CHOICE) or b"")
         await self.admission.load(state_store)
         self._gossip.load(state_store)
         for peer in self._settings.bootstrap:
@@ -221,6 +231,19 @@ class Mesh:
         """Return the facts that a node last reported; empty if it was never connected."""
         return self._links.facts(node)
 
+    def relayed_pairs(self) -> dict[NodeId, dict[frozenset[NodeId], int]]:
+        """Return RELAYED_FACT of this node and of each connected one whose release has it."""
+        facts = {node: self.facts_of(node).get(RELAYED_FACT) for node in self.connected()}
+        found: dict[NodeId, dict[frozenset[NodeId], int]] = {}
+        for node, fact in (facts | {self.key.node: self._relayed_pairs()}).items():
+            if isinstance(fact, list):
+                found[node] = {}
+                for each in fact:
+                    match each:
+                        case [bytes(one), bytes(other), int(age_ms), *_] if one != other:
+                            found[node][frozenset((NodeId(one), NodeId(other)))] = age_ms
+        return found
+
     def skews_us(self) -> list[int]:
         """Return how far each connected peer's clock is ahead of this node's, where known."""
         found = (best.heartbeat.skew_us for best in self._links.best_links())
@@ -245,6 +268,11 @@ class Mesh:
         if address != self._local.mapped:
             self._local.mapped = address
             self._gossip.announce()
+
+    async def save_port_choice(self, choice: bool | None) -> None:
+        if self._state_store is not None and choice != self.port_choice:
+            await self._state_store.set(_PORT_CHOICE, None if choice is None else b"%d" % choice)
+            self.port_choice = choice
 
     def announce_name(self, name: str | None) -> None:
         """Like `announce_mapped_address`, for a dynamic DNS name of this node's network."""
@@ -282,6 +310,14 @@ class Mesh:
             self._wake.set()
 
     # --- callbacks of the components
+
+    def _relayed_pairs(self) -> list[list[Any]]:
+        now_ms, me = self._clock.monotonic_ms(), self.key.node
+        own = ((me, node, since_ms) for node, since_ms in self.book.relayed.items())
+        return [
+            [one, other, 0 if since_ms is None else now_ms - since_ms]
+            for one, other, since_ms in (*self._relays.carried, *own)
+        ][:RELAYED_PAIRS_MAX]
 
     def _external(self) -> list[Peer]:
         return [Peer(self.key.node, address) for address in self._local.external_addresses()]

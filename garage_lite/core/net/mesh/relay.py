@@ -18,9 +18,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections import Counter, deque
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from weakref import WeakSet
 
 from garage_lite.core.errors import NodeError, Unavailable
@@ -29,7 +29,7 @@ from garage_lite.core.limits import KIB, MEMORY_RELAYS
 from garage_lite.core.net.mesh.link_table import LinkTable
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.net.rpc.transport import Link, LinkUser, Unreachable
-from garage_lite.core.ports import Buffer
+from garage_lite.core.ports import Buffer, Clock
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES
@@ -179,24 +179,27 @@ class NoRelay(Unavailable):
     """This node can't relay to that one."""
 
 
+class RelayedLink(NamedTuple):
+    caller: NodeId
+    target: NodeId
+    since_ms: int
+
+
 class Relays:
     """The links that this node relays for others, and its own links through relays."""
 
-    def __init__(self, links: LinkTable, accept: Callable[[], Link]) -> None:
+    def __init__(self, links: LinkTable, accept: Callable[[], Link], clock: Clock) -> None:
         """Create the service. `accept` creates the link for an incoming connection."""
         self._links = links
         self._accept = accept
-        self._carried: Counter[NodeId] = Counter()
+        self._clock = clock
+        self.carried: list[RelayedLink] = []
+        """The links that this node currently relays for others."""
         self._own: WeakSet[Link] = WeakSet()
 
     def is_relayed(self, link: Link) -> bool:
         """Return whether `link` is one of this node's own links through a relay."""
         return link in self._own
-
-    @property
-    def carried(self) -> int:
-        """Number of links that this node currently relays for others."""
-        return self._carried.total()
 
     # --- this node's own relayed links
 
@@ -257,32 +260,29 @@ class Relays:
             raise WireDamaged("a relay request has no target node or no stream")
         if NodeId(target) not in self._links.direct():
             raise NoRelay("this node is not connected to the target node")
-        if self.carried >= RELAYS_MAX or self._carried[peer] >= RELAYS_OF_ONE_MAX:
+        of_peer = sum(each.caller == peer for each in self.carried)
+        if len(self.carried) >= RELAYS_MAX or of_peer >= RELAYS_OF_ONE_MAX:
             raise NoRelay("this node has reached its limit of relayed connections")
-        self._carried[peer] += 1
+        carried = RelayedLink(peer, NodeId(target), self._clock.monotonic_ms())
+        self.carried.append(carried)
         try:
             stream = _until_closed(request.stream)
             reply = await self._call(NodeId(target), RELAYED, peer, stream)
         except BaseException:
-            self._done(peer)
+            self.carried.remove(carried)
             raise
         log.info("Relaying for node %s to node %s", peer.hex()[:16], target.hex()[:16])
         assert reply.stream is not None
-        return RpcReply(None, self._return_stream(reply.stream, peer))
+        return RpcReply(None, self._return_stream(reply.stream, carried))
 
     async def _return_stream(
-        self, stream: AsyncIterator[Buffer], peer: NodeId
+        self, stream: AsyncIterator[Buffer], carried: RelayedLink
     ) -> AsyncIterator[Buffer]:
         try:
             async for piece in stream:
                 yield piece
         finally:
-            self._done(peer)
-
-    def _done(self, peer: NodeId) -> None:
-        self._carried[peer] -= 1
-        if not self._carried[peer]:
-            del self._carried[peer]
+            self.carried.remove(carried)
 
     async def _call(
         self, node: NodeId, endpoint: str, payload: Any, stream: AsyncIterator[Buffer]

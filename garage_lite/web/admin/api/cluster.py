@@ -186,6 +186,8 @@ class CheckReachabilityResponse(TypedDict):
     """Public address from which this network's connections originate"""
     port: Count | None
     """Port to which other nodes connect"""
+    addresses: NotRequired[list[str]]
+    """The addresses at which this node believes that it can be reached"""
     routerPort: RouterPort | None
     """Port mapping on the router for this node"""
     tried: list[TriedAddress]

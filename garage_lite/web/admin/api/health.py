@@ -33,6 +33,8 @@ class ConditionDetail(TypedDict, total=False):
     """Time at which the problem was noticed, in Unix milliseconds"""
     at: Count
     """Time of a one-time event, such as a recovery, in Unix milliseconds"""
+    mayBeOn: bool
+    """Whether an offline node was reached only through nodes that are offline"""
     keptBytes: Count
     """Size of the blocks that accepting the loss releases"""
     keepsBlocks: bool
@@ -184,6 +186,8 @@ class ClusterNotice(TypedDict):
     """Names of the nodes concerned"""
     megabytes: NotRequired[int]
     """For `forwarding`, what these nodes have yet to receive, rounded up"""
+    mayBeOn: NotRequired[bool]
+    """For `offline`, whether these nodes were reached only through nodes that are offline"""
 
 
 class FileSystemWarning(TypedDict):
@@ -211,7 +215,9 @@ class ListClusterTroublesResponse(TypedDict):
     notices: NotRequired[list[ClusterNotice]]
     """States that raise no alert"""
     durability: NotRequired[LayoutDurability]
-    """Fault tolerance of the layout"""
+    """Fault tolerance of the layout and its links"""
+    onlyPaths: NotRequired[list[str]]
+    """Names of the nodes that are the only path between others. This raises no alert"""
     zoneWarnings: NotRequired[list[ZoneWarning]]
     """Zones with several spellings"""
     resyncQueueLens: NotRequired[dict[str, int]]
@@ -236,6 +242,9 @@ class PreviewLostNodeRemovalResponse(TypedDict):
     """Whether the running nodes have every acknowledged write."""
     nodes: list[NamedNode]
     """The nodes of the layout that are offline."""
+    mayBeOn: NotRequired[list[NamedNode]]
+    """Those that were reached only through offline nodes. Ask their owners before you remove them,
+    because removing a running node splits the cluster."""
     incomplete: list[NamedNode]
     """The running nodes that may lack data."""
     replacements: list[NamedNode]

@@ -7,19 +7,27 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from garage_lite.core.health import file_systems
-from garage_lite.core.layout.durability import durability
+from garage_lite.core.layout.durability import durability, places_of
+from garage_lite.core.layout.links import Links
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
-from garage_lite.core.quorum import Consistency
 from garage_lite.web.i18n import english, translate
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import FileSystemWarning
     from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
+    from garage_lite.web.admin.protocol.context import AdminContext
 
 
-def durability_json(version: LayoutVersion, mode: Consistency) -> LayoutDurability:
-    found = durability(version, mode)
+def links_of(context: AdminContext, version: LayoutVersion) -> Links:
+    """A connected node without a role can relay too. It counts as a place of its own."""
+    spare = {node: node.hex() for node in context.up.difference(context.layout.history.nodes())}
+    reports = {} if context.mesh is None else context.mesh.relayed_pairs()
+    return Links(spare | places_of(version), reports)
+
+
+def durability_json(context: AdminContext, version: LayoutVersion) -> LayoutDurability:
+    found = durability(version, context.layout.mode, links_of(context, version))
     return {
         "survival": found.survival.value,
         "copies": found.copies,

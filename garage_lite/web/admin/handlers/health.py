@@ -12,11 +12,11 @@ from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
-from garage_lite.core.health.notices import Notice
+from garage_lite.core.health.notices import Notice, NoticeKind
 from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
-from garage_lite.web.admin.handlers.durability import durability_json, zone_warnings
+from garage_lite.web.admin.handlers.durability import durability_json, links_of, zone_warnings
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import detail_json, event_json
 from garage_lite.web.admin.handlers.health_probes import display_name, safety, situation
@@ -137,7 +137,11 @@ async def list_problems(context: AdminContext, request: None) -> ListClusterTrou
         "safety": _safety_json(found),
         "troubles": [_problem_json(problem) for problem in problems],
         "notices": [_notice_json(each) for each in state.notices],
-        "durability": durability_json(current, context.layout.mode),
+        "durability": durability_json(context, current),
+        "onlyPaths": sorted(
+            display_name(context, node) or node.hex()[:16]
+            for node in links_of(context, current).only_paths()
+        ),
         "zoneWarnings": zone_warnings(current),
         "fileSystemWarnings": file_system_warnings(context, state),
         "resyncQueueLens": {
@@ -166,6 +170,8 @@ async def remove_lost_nodes(context: AdminContext, request: RemoveLostNodesReque
 
 def _notice_json(notice: Notice) -> ClusterNotice:
     shown: ClusterNotice = {"kind": notice.kind.value, "names": list(notice.names)}
+    if notice.kind is NoticeKind.CUT_OFF:  # Released commands fail on a kind that they do not know.
+        shown |= {"kind": NoticeKind.OFFLINE.value, "mayBeOn": True}
     if notice.megabytes:
         shown["megabytes"] = notice.megabytes
     return shown

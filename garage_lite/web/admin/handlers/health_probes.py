@@ -35,6 +35,7 @@ from garage_lite.web.admin.handlers.cluster import (
     quorum_nodes,
     reported_status,
 )
+from garage_lite.web.admin.handlers.durability import links_of
 from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
@@ -44,9 +45,17 @@ ALERTS: Final = "alerts"
 _RECENT_MS: Final = 24 * 3_600_000
 
 
+def cut_off_nodes(context: AdminContext) -> set[NodeId]:
+    """Return the nodes with a role that may well be on, although no running node reaches them."""
+    history, me = context.layout.history, context.facts.node
+    # A node that was added during the outage has never had a link to them, and proves nothing.
+    witnesses = {me, *context.up.intersection(history.active[0].roles)}
+    return links_of(context, history.current).cut_off(me, witnesses) - context.up
+
+
 def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:
     history = context.layout.history
-    up = context.up
+    up, cut_off = context.up, cut_off_nodes(context)
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
     return tuple(
         NodeObservation(
@@ -55,6 +64,7 @@ def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:
             node in up,
             peers[node].seen_seconds_ago if node in peers else None,
             _clock_ahead(peers.get(node)),
+            node in cut_off,
         )
         for node in sorted({*history.nodes(), context.facts.node})
     )
@@ -249,6 +259,7 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         [node for node, why in obstacles.items() if why is Obstacle.ACK],
         [node for node, why in obstacles.items() if why is Obstacle.DATA],
         context.layout.grows,
+        [node.hex() for node in cut_off_nodes(context)],
     )
 
 

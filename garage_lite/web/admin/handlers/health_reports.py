@@ -6,7 +6,7 @@ for a node that is down or runs a release without GetNodeHealth.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -150,8 +150,9 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
         for key, condition in sorted(present.items())
         if condition.kind not in MOMENTARY
     ]
+    cut_off = {node.id for node in seen.nodes if node.is_cut_off}
     progress = [
-        _progress(context, node, reports.get(node.hex()), present, node.hex() in silent)
+        _progress(context, node, reports.get(node.hex()), present, node.hex() in silent, cut_off)
         for node in context.known
         if node.hex() in members or still_holds_blocks(context, node)
     ]
@@ -197,6 +198,7 @@ def _progress(
     report: LocalGetNodeHealthResponse | None,
     present: Mapping[str, HealthCondition],
     is_silent: bool,
+    cut_off: Collection[str],
 ) -> NodeProgress:
     history = context.layout.history
     stores = node in history.current.storage_nodes
@@ -207,6 +209,7 @@ def _progress(
     return NodeProgress(
         display_name(context, node) or node.hex()[:16],
         is_up=node in context.up,
+        is_cut_off=node.hex() in cut_off,
         is_joining=stores and not all(stored),
         is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),

@@ -161,7 +161,7 @@ def _with_details(
 ) -> GetClusterLayoutResponse:
     shown = layout_json(history)
     if details:
-        shown["durability"] = durability_json(history.current, context.layout.mode)
+        shown["durability"] = durability_json(context, history.current)
         shown["zoneWarnings"] = zone_warnings(history.current)
     return shown
 

@@ -18,7 +18,7 @@ from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.cluster import is_catching_up, quorum_nodes
-from garage_lite.web.admin.handlers.health_probes import display_name
+from garage_lite.web.admin.handlers.health_probes import cut_off_nodes, display_name
 from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster_state
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -87,6 +87,7 @@ async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
     return {
         "verdict": found.verdict.value,
         "nodes": named(found.lost),
+        "mayBeOn": named(cut_off_nodes(context)),
         "incomplete": named(found.incomplete),
         "replacements": named(_spares(context) if found.lost & current.roles.keys() else set()),
         "copies": copies,

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.errors import Unavailable
+from garage_lite.core.errors import QuorumNotReached, Unavailable
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
@@ -33,9 +33,10 @@ async def set_router_port(
 ) -> SetRouterPortResponse:
     """Enable or disable port mapping, which is off by default.
 
-    When enabled, the mapping is requested now and then renewed, also after a restart.
+    When enabled, the mapping is requested now and then renewed, also after a restart. This needs no
+    quorum, because opening the port may be the only way to regain one.
     """
-    is_open = request.get("open")
+    is_open = bool(request.get("open"))
     keeper, me = context.router_port, context.facts.node.hex()
     if keeper is None:
         raise AdminError("NotImplemented", "This node does not listen on an RPC port.")
@@ -48,6 +49,10 @@ async def set_router_port(
 
     try:
         await context.settings.change(PORTS, changed)
+    except QuorumNotReached:
+        await context.require_mesh().save_port_choice(is_open)
+    else:
+        await context.require_mesh().save_port_choice(None)
     finally:
         if not is_open:  # after the change, so that no renewal opens it again
             await keeper.close()
@@ -55,6 +60,8 @@ async def set_router_port(
 
 
 def is_port_mapping_enabled(context: AdminContext) -> bool:
+    if context.mesh is not None and context.mesh.port_choice is not None:
+        return context.mesh.port_choice
     return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
 
 
@@ -89,6 +96,7 @@ async def check_reachability(context: AdminContext, request: None) -> CheckReach
         "advice": [advice.value for advice in found.advice],
         "publicHost": found.public_host,
         "port": port,
+        "addresses": [str(address) for address in addresses],
         "routerPort": router_json(context.router_port),
         "tried": [
             {

@@ -163,7 +163,7 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     t, admin = ctx.t, ctx.node.admin
     state = await cluster_state(admin, ask_peers=True)
     current = admin.layout.history.current
-    found = durability_json(current, admin.layout.mode)
+    found = durability_json(admin, current)
     has_one_copy = found["copies"] <= 1
     promise = durability_text(ctx.language, found)
     if not has_one_copy and (state.notices or state.problems):

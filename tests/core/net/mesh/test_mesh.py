@@ -242,7 +242,7 @@ async def test_two_that_accept_no_connection_talk_through_a_third() -> None:
         (view,) = [view for view in b.running.peers() if view.node == c.id]
         assert view.relayed
         assert view.address is None
-        assert hub.running._relays.carried >= 1
+        assert hub.running._relays.carried
         big = bytes(range(256)) * 4096 * 2
         reply = await b.running.call(c.id, "echo", big, timeout=20)
         assert reply.payload == big
@@ -305,7 +305,7 @@ async def test_what_a_node_does_not_relay(monkeypatch: pytest.MonkeyPatch) -> No
         monkeypatch.setattr(relay, "RELAYS_OF_ONE_MAX", 0)
         with pytest.raises(PeerFailed, match="limit of relayed connections"):
             await b.running.call(a.id, "mesh/relay", c.id, stream=nothing())
-        assert a.running._relays.carried == 0
+        assert not a.running._relays.carried
 
 
 async def test_the_relay_learns_nothing_and_garbage_ends_the_link() -> None:
@@ -319,7 +319,7 @@ async def test_the_relay_learns_nothing_and_garbage_ends_the_link() -> None:
         reply = await b.running.call(a.id, "mesh/relay", c.id, stream=garbage())
         assert reply.stream is not None
         assert [piece async for piece in reply.stream] == []
-        await until_async(lambda: a.running._relays.carried == 0, MESH_SECONDS_MAX)
+        await until_async(lambda: not a.running._relays.carried, MESH_SECONDS_MAX)
         assert await b.can_call(c)
 
 

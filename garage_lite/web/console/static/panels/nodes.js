@@ -4,7 +4,7 @@ import { durabilityText, isMissed, lacksCopies, nodeName } from "../cluster.js";
 import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
-import { ZoneWarnings } from "../parts/problems.js";
+import { OnlyPaths, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -24,7 +24,7 @@ const fetchNodes = async () => {
   const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles")];
   const [status, layout, current] = await Promise.all(requests);
   const isUnused = (node) => !node.isUp && !node.role;
-  return { nodes: status.nodes.sort((a, b) => isUnused(a) - isUnused(b)), layout, pending: lacksCopies(current) };
+  return { nodes: status.nodes.sort((a, b) => isUnused(a) - isUnused(b)), layout, pending: lacksCopies(current), onlyPaths: current.onlyPaths };
 };
 
 export const Panel = ({ parts }) => parts[0] === "gone" ? html`<${Gone} />`
@@ -38,13 +38,14 @@ function Nodes() {
   const [leaving, setLeaving] = useState(null);
   return html`
     <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
-    <${QueryResult} result=${result}>${({ nodes, layout, pending }) => {
+    <${QueryResult} result=${result}>${({ nodes, layout, pending, onlyPaths }) => {
       const shown = nodes.filter(({ role }) => role).map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;
       return html`
         ${staged && html`<${Staged} nodes=${nodes} layout=${layout} pending=${pending} reload=${result.reload} />`}
         ${nodes.length === 1 && html`<${Notice}>${t("destination.or_cluster")} <a href="/manual/guide/keep-safe" target="_blank">${t("backup.guide")}</a><//>`}
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
+        <${OnlyPaths} names=${onlyPaths} />
         <${ZoneWarnings} warnings=${layout.zoneWarnings} />
         <p class="soft">${durabilityText(layout.durability, pending)}</p>
         <ul class="node-cards">${nodes.map((node) => html`<${Node} key=${node.id} node=${node} layout=${layout} edit=${() => setEditing(node)} limit=${() => setLimiting(node)} dial=${() => setDialing(node)} leave=${() => setLeaving(node)} />`)}</ul>

@@ -2,7 +2,7 @@
 import { onNode, read, request, useQuery } from "../api.js";
 import { healthSummary, isMissed, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
-import { Events, FileSystemWarnings, Health, Problems, ZoneWarnings } from "../parts/problems.js";
+import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -62,8 +62,9 @@ export function Panel() {
     <${Title}>${t("shell.overview")}<//>
     <${QueryResult} result=${result}>${({ health, nodes, current }) => html`
       <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads }, current, nodes)}>
-        <${Problems} problems=${current.troubles} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
+        <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
       <${NewVersion} data=${update.data} />
+      <${OnlyPaths} names=${current.onlyPaths} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
       ${nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} kit=${kit.data} isCluster=${nodes.length > 1} />`}

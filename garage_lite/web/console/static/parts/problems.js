@@ -14,6 +14,7 @@ function topic({ kind, detail }) {
   if (kind === "data_recovered" && detail?.backup) return "data_healed";
   if (kind === "disk_emptied") return `disk_emptied_${detail?.outcome}`;
   if (detail?.isBack !== undefined) return detail.isBack ? "node_back" : "node_removed";
+  if (detail?.mayBeOn) return "node_cut_off";
   if (detail?.isRetired) return "disk_retired";
   if (kind === "disk_failed" && ["missing", "not_responding"].includes(detail?.state)) return `disk_${detail.state}`;
   if (kind === "disk_failing" && detail?.role === "backup") return "backup_disk_failing";
@@ -36,17 +37,23 @@ export const Health = ({ kind, title, text, children }) => html`
     <div class="stack grow"><div role="status"><h2>${title}</h2><p>${text}</p></div>${children}</div></section>`;
 
 /** The causes under the headline. All that concerns offline nodes is one cause, and is shown at once. */
-export function Problems({ problems, nodes, reload }) {
+export function Problems({ problems, notices, nodes, reload }) {
+  const isCutOff = notices.some(({ mayBeOn }) => mayBeOn);
   const missed = nodes.filter(isMissed);
   const others = problems.filter(({ kind, node }) => !OUTAGE_KINDS.includes(kind) && !missed.some(({ id }) => id === node));
   return html`
     ${missed.length > 0 && html`<article class="stack tight">
       ${missed.filter((node) => node.lastSeenSecsAgo !== null).map((node) => html`
         <p key=${node.id}>${t("offline.since", { name: nodeName(node), when: dateTime(Date.now() - node.lastSeenSecsAgo * 1000) })}</p>`)}
-      <p>${t("offline.hint", { n: missed.length })}</p>
-      <div><a class="button" href=${to("nodes", "gone")}>${t("offline.gone", { n: missed.length })}</a></div></article>`}
+      ${!isCutOff && html`<p>${t("offline.hint", { n: missed.length })}</p>`}
+      <div><a class="button" href=${to("nodes", "gone")}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: missed.length })}</a></div></article>`}
     ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path} problem=${problem} reload=${reload} />`)}`;
 }
+
+/** A warning that some nodes reach each other only through the nodes with these names. */
+export const OnlyPaths = ({ names }) => names.length > 0 && html`
+  <${Notice} kind="warn" action=${html`<a href="/manual/cluster/remote-access" target="_blank">${t("relay.more")}</a>`}>
+    ${t("relay.only_path", { names: names.join(", ") })}<//>`;
 
 /** A warning for each place that the layout spells in several ways. */
 export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`

@@ -1,5 +1,6 @@
 // "This box is gone": says whether every file is safe without the offline nodes, removes them after
-// one confirmation, and then offers to add a replacement.
+// one confirmation, and then offers to add a replacement. If some of them may well be on, it offers
+// to connect to those instead.
 import { change, read, useQuery } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { Health } from "../../parts/problems.js";
@@ -8,7 +9,8 @@ import { Title } from "../../parts/title.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { Invitations } from "./invitations.js";
+import { NewAddress } from "./address.js";
+import { Invitations, ReachabilityDialog } from "./invitations.js";
 
 const TONES = { safe: "good", recent_writes: "warn", unsure: "warn", no_copy: "bad" };
 const named = (nodes) => ({ n: nodes.length, names: nodes.map(({ name }) => name).join(", ") });
@@ -21,11 +23,30 @@ export function Gone() {
   const [choice, setChoice] = useState(null);
   const [done, setDone] = useState(null);
   const shown = (done ?? choice)?.plan ?? result.data;
+  const isCutOff = !done && shown?.mayBeOn.length > 0;
   return html`
-    <header class="stack"><a href=${to("nodes")}>${t("shell.nodes")}</a><${Title}>${t("offline.gone", { n: shown?.nodes.length || 1 })}<//></header>
+    <header class="stack"><a href=${to("nodes")}>${t("shell.nodes")}</a><${Title}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: shown?.nodes.length || 1 })}<//></header>
     <div class="stack narrow">${done ? html`<${Done} ...${done} isSettled=${!result.data.nodes.length} />`
-      : html`<${QueryResult} result=${result}>${() => html`<${Options} plan=${shown} choose=${(by) => setChoice({ plan: shown, by })} />`}<//>`}</div>
+      : html`<${QueryResult} result=${result}>${() => html`<${isCutOff ? Reconnect : Options} plan=${shown} reload=${result.reload} choose=${(by) => setChoice({ plan: shown, by })} />`}<//>`}</div>
     ${choice && html`<${Confirmation} ...${choice} close=${() => setChoice(null)} finish=${() => setDone(choice)} />`}`;
+}
+
+function Reconnect({ plan, choose, reload }) {
+  const [dialog, setDialog] = useState(null);
+  const [confirmed, setConfirmed] = useState(null);
+  const [others, close] = [named(plan.mayBeOn), () => setDialog(null)];
+  const offline = plan.nodes.filter(({ id }) => !plan.mayBeOn.some((node) => node.id === id));
+  return html`
+    <${Notice} kind="warn">${offline.length > 0 && t("notice.offline", named(offline))} ${t("notice.cut_off", others)}<//>
+    <section class="card stack"><p>${t("gone.relay_step_open")}</p>
+      <div><button class="button" onClick=${() => setDialog("test")}>${t("reach.button")}</button></div>
+      <p>${t("gone.relay_step_enter")}</p>
+      <div class="row">${plan.mayBeOn.map((node) => html`<button key=${node.id} class="button" onClick=${() => setDialog(node)}>${t("rescue.address_title", node)}</button>`)}</div></section>
+    <p>${t("gone.relay_split")}</p>
+    <label class="check"><input type="checkbox" checked=${confirmed === others.names} onChange=${(event) => setConfirmed(event.target.checked && others.names)} /><span>${t("gone.relay_confirm", others)}</span></label>
+    ${confirmed === others.names && html`<${Options} plan=${plan} choose=${choose} />`}
+    ${dialog === "test" ? html`<${ReachabilityDialog} close=${close} />`
+      : dialog && html`<${NewAddress} node=${{ id: dialog.id, hostname: dialog.name }} close=${close} reload=${reload} />`}`;
 }
 
 function Options({ plan, choose }) {

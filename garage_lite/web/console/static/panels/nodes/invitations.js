@@ -53,7 +53,7 @@ const RouterPort = ({ port }) => html`
     : html`<${Notice} kind="warn">${t("network.port_private", { ...portAsText(port), host: port.host ?? "?" })}<//>`}
   ${port.pinhole && html`<p>${t("network.pinhole", port)}</p>`}`;
 
-function ReachabilityDialog({ close }) {
+export function ReachabilityDialog({ close }) {
   const { data, error, reload } = useQuery(() => change("CheckReachability"), []);
   const [refusal, setRefusal] = useState(null);
   const setPort = (open) => async () => {
@@ -76,6 +76,7 @@ function ReachabilityDialog({ close }) {
         ${data.advice.length > 0 && html`<ul class="names">${data.advice.map((one) => html`<li key=${one}>${t(`reach.advice.${one}`, portAsText(data))}</li>`)}</ul>`}`
         : !error && html`<${Spinner} />`}
       ${data?.routerPort && html`<${RouterPort} port=${data.routerPort} />`}
+      ${data?.verdict === "alone" && html`<p>${t("network.own_addresses", { addresses: data.addresses.join(", ") || "–" })}</p>`}
       ${mayOpen && html`<p class="hint">${t("network.port_hint")}</p>`}
       <${ErrorNotice} error=${refusal} />
       <p><a href="/manual/cluster/remote-access" target="_blank">${t("network.manual")}</a></p>
