@@ -274,7 +274,7 @@ def test_no_copies_are_promised_that_are_still_being_made(
     page.goto(f"{node.url}/#/")
     said = page.get_by_role("status").filter(has_text="Running, and still copying data")
     expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
-    expect(said).to_contain_text("once all nodes are online and have finished copying")
+    expect(said).to_contain_text("You have this protection once all nodes are online")
 
 
 def test_a_risky_removal_says_so(page: Page, node: ConsoleNode, client: Client) -> None:
