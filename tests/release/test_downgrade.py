@@ -1,10 +1,13 @@
-"""The last release starts on what renames, limited rights, thumbnails, jobs and logins have stored.
+"""A release starts on what renames, limited rights, thumbnails, jobs and logins have stored.
 It reads every version, and gives nobody more."""
 
 import re
 from urllib.parse import urlsplit
 
+import pytest
+
 from tests.release.answers import send
+from tests.release.archives import releases_with
 from tests.release.dataset import noise
 from tests.release.features import FeatureDataset
 from tests.release.nodes import ROOT, TreeNode
@@ -13,7 +16,8 @@ from tests.thumbnail_images import jpeg
 from tests.waiting import until
 from tests.web.console.visitor import new_member
 
-RELEASE = "cd694862"
+LEVEL_3_RELEASE = "cd694862"
+"""It has accounts, but no folder jobs, and no links that follow a rename."""
 HOLD = """
 import asyncio
 from garage_lite.core.workers.folders.tasks import Transfer
@@ -118,17 +122,18 @@ def check_limits(family):
         assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
 
 
-def test_the_release_reads_everything_and_gives_no_more(tmp_path, tmp_path_factory):
+@pytest.mark.parametrize("release", releases_with("single", "accounts"))
+def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_path_factory):
     node = TreeNode(tmp_path / "node", copies=1)
     node.preamble = HOLD
 
     def link_statuses():
         return [family.status("GET", path, api="anonymous") for path in (*renamed, other)]
 
-    def restart(tree):
+    def restart(tree, preamble=""):
         before = family.versions()
         node.stop()
-        node.tree, node.preamble = tree, ""
+        node.tree, node.preamble = tree, preamble
         node.start()
         assert node.running_tree() == tree
         return before
@@ -141,16 +146,20 @@ def test_the_release_reads_everything_and_gives_no_more(tmp_path, tmp_path_facto
         check_limits(family)
         assert link_statuses() == [200] * 4
 
-        before = restart(shared_tree(RELEASE, tmp_path_factory))
+        has_renames = release != LEVEL_3_RELEASE
+        before = restart(shared_tree(release, tmp_path_factory), HOLD if has_renames else "")
         assert len(before) > 14 and family.versions() == before
-        assert link_statuses() == [404, 404, 404, 200]
+        assert link_statuses() == [200 if has_renames else 404] * 3 + [200]
         check_limits(family)
         family.ada.log_in("ada")
-        (listed,) = family.ada.ask("GET", "/api/links", bucket=family.id)
-        family.ada.ask("DELETE", f"/api/links/{listed['id']}")
+        links = family.ada.ask("GET", "/api/links", bucket=family.id)
+        assert len(links) == (4 if has_renames else 1)
+        for link in links:
+            family.ada.ask("DELETE", f"/api/links/{link['id']}")
 
         restart(ROOT)
-        assert link_statuses()[-1] == 404
+        revoked = link_statuses()[-len(links) :]
+        assert revoked == [404] * len(links)
         until(lambda: family.may_read("mia", "Whole/b"), log=node.log_tail)
         check_limits(family)
     finally:
