@@ -186,6 +186,10 @@ def test_the_selection_has_tests_of_every_part():
 def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
     assert {"mutants", "packages"} <= set(tiers.WHOLE_IN_CI)
     assert "tests/release" in tiers.SELECTION
+    assert tiers.selection_of("tests/release/test_stored_data.py::test_any[ee5fa55e]")
+    upgrade = "tests/release/test_rolling_upgrade.py::test_any"
+    assert tiers.selection_of(f"{upgrade}[b6d50217]")
+    assert not tiers.selection_of(f"{upgrade}[ee5fa55e]")
 
 
 @pytest.mark.tier("medium")

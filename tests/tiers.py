@@ -273,6 +273,14 @@ SELECTION: Final = (
 )
 """What CI runs of the other parts: folders, files, test functions, or single cases."""
 
+LEFT_OUT: Final = (
+    r"tests/release/test_(rolling_upgrade|update_trial)\.py::.*\[ee5fa55e\]",
+    r"tests/release/test_recovery_guide\.py::.*\[(ee5fa55e|cd694862)\]",
+    r"tests/release/test_stored_data\.py::test_cluster_node_is_restored.*\[ee5fa55e-.*\]",
+)
+"""Patterns of the cases in SELECTION that CI has no time for. It runs the same tests with the first
+and the last release, and reads the stored data of every release."""
+
 LONG_PARTS: Final = tuple(name for name in RULES if name not in (STANDARD, SMALL_BOARD))
 
 CPU_BOUND_PARTS: Final = ("mutants", "simulator", "simulated-disks")
@@ -306,6 +314,8 @@ def selection_in(file: str) -> set[str]:
 
 def selection_of(test: str) -> set[str]:
     """The entries of SELECTION that include the test with this pytest id."""
+    if any(re.fullmatch(pattern, test) for pattern in LEFT_OUT):
+        return set()
     return {e for e in SELECTION if test == e or test.startswith((f"{e}/", f"{e}::", f"{e}["))}
 
 
