@@ -289,7 +289,7 @@ SYNC: Final = (
         f"{CLUSTER}/sync/test_tombstone_gc.py::"
         "test_i26_i29_tombstones_are_forgotten_by_all_when_their_day_has_passed",
         f"{CLUSTER}/sync/test_tombstone_gc.py::"
-        "test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back",
+        "test_i27_an_owner_that_was_cut_off_for_a_year_is_only_behind",
     ),
 )
 

@@ -64,11 +64,8 @@ KNOWN_FAULTS: Final = (
     ),
     Promise(
         "one dead node stops garbage collection",
-        "Tombstones are forgotten without an owner that is dead, which then brings nothing back.",
-        (
-            f"{CLUSTER}/sync/test_tombstone_gc.py::"
-            "test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back",
-        ),
+        "The space of deleted files comes back on the running nodes. Only the tombstones wait.",
+        ("tests/sim/cases/test_absences.py::test_space_comes_back_while_a_box_is_away",),
     ),
     Promise(
         "a slow node stalls reads",

@@ -130,6 +130,15 @@ class LayoutHistory:
         replicas = {node for nodes in self._replica_sets_before(number) for node in nodes}
         return sorted(node for node in replicas if self._is_behind(Tracker.SYNC, node, number))
 
+    def given_up(self) -> frozenset[NodeId]:
+        """Return the removed nodes whose data the operator has given up, until reads have moved.
+
+        No node says by itself that it reads from a version before that one is ready.
+        """
+        removed = set(self.nodes()) - self.current.roles.keys()
+        unread = self.read_version() + 1 if removed else 0
+        return frozenset(n for n in removed if not self._is_behind(Tracker.SYNC_ACK, n, unread))
+
     def _is_behind(self, tracker: Tracker, node: NodeId, number: int) -> bool:
         return self.trackers.get(tracker, node, self.floor) < number
 
@@ -141,11 +150,15 @@ class LayoutHistory:
         return 2 * sum(node in down for node in self.current.roles) > len(self.current.roles)
 
     def obstacles(
-        self, down: Collection[NodeId], giving_up: Collection[NodeId] = ()
+        self,
+        down: Collection[NodeId],
+        giving_up: Collection[NodeId] = (),
+        awaited: Collection[NodeId] = (),
     ) -> dict[NodeId, Obstacle]:
         """Return those of the nodes that are `down` without which the layout change cannot end.
 
-        `giving_up` are the nodes whose data the operator has already agreed to give up.
+        `giving_up` are the nodes whose data the operator has already agreed to give up. `awaited`
+        are those without which a running node can't recover.
         """
         if len(self.active) == 1 or not down:
             return {}
@@ -163,6 +176,8 @@ class LayoutHistory:
             if len(nodes - unsynced) < needed:
                 found = dict.fromkeys(sorted(nodes & unsynced), Obstacle.DATA) | found
         found |= dict.fromkeys(sorted(unsynced.intersection(giving_up)), Obstacle.GIVING_UP)
+        needed_by_others = set(waited).intersection(awaited) - roles.keys() - self.given_up()
+        found = dict.fromkeys(sorted(needed_by_others), Obstacle.DATA) | found
         silent = (node for node in waited if self._is_behind(Tracker.ACK, node, number))
         return found | dict.fromkeys(silent, Obstacle.ACK)
 
@@ -232,7 +247,8 @@ class LayoutHistory:
         With `allow_missing_data`, a dead node also counts as synced, which abandons data that only
         dead nodes store. That happens only once all living replicas of its partitions have synced.
         Otherwise dead nodes could make up a write quorum, and reads would move to the new version
-        before the rows of the living ones. Raises InvalidArgument.
+        before the rows of the living ones. A removed node is `given_up` at once, because a living
+        replica that is recovering would wait for it. Raises InvalidArgument.
         """
         self.check_transition(number)
         pushing = {node for node in self.unsynced(number) if node in alive}
@@ -245,6 +261,8 @@ class LayoutHistory:
                 trackers = trackers.raised(Tracker.ACK, node, number)
                 if allow_missing_data and node not in deferred:
                     trackers = trackers.raised(Tracker.SYNC, node, number)
+                if allow_missing_data and node not in self.current.roles:
+                    trackers = trackers.raised(Tracker.SYNC_ACK, node, number)
         return replace(self, trackers=trackers)
 
     # --- node updates

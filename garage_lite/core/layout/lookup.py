@@ -55,6 +55,7 @@ class Lookup:
         self.ack_floor = history.ack_floor()
         """A replica rejects writes that began under a version older than this."""
         self.nodes = history.nodes()
+        self.given_up = history.given_up()
         self._sets: dict[tuple[int, bool], list[NodeSet]] = {}
         """Cache for `write_sets`, which every small request calls."""
         self._read_sets: dict[tuple[int, bool], NodeSet] = {}

@@ -7,6 +7,9 @@ own trackers, unless an operator skips a node that is down. Copies merge by maxi
     sync       the node has pushed its rows of older versions to their new replicas
     sync_ack   the node reads from this version or a newer one
 
+No layout change waits for the sync_ack of a node without a role. The operator raises it to tell all
+nodes that this node's data is given up.
+
 This module must not know connections. The caller decides which node may set which tracker.
 """
 

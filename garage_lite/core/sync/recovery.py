@@ -1,14 +1,15 @@
 """Decides when a node that has lost rows may serve reads again. Pure.
 
 A write is acknowledged once W of a shard's n replicas have it. A replica may have lost rows if its
-store is new, restored from an older state or damaged, or if it missed a tombstone collection. It
-has all acknowledged rows again after merging those of n - W + 1 other replicas that lost nothing,
-because every write quorum intersects that set. Merging all other replicas is always enough, since
-no further copy exists.
+store is new, restored from an older state or damaged. It has all acknowledged rows again after
+merging those of n - W + 1 other replicas that lost nothing, because every write quorum intersects
+that set. The recovery also ends when it has merged all other replicas that have not been given up,
+since no further copy exists.
 
-A store is *stale* if it was restored from an older state or was offline during a tombstone
-collection. It may contain deleted rows for which no tombstone remains. To keep them from spreading,
-a stale shard is hidden from all peers, and is emptied as soon as enough other replicas are intact.
+A store is *stale* if it was restored from an older state, or if an older release has collected
+tombstones without it (missed_collections.py). It may contain deleted rows for which no tombstone
+remains. To keep them from spreading, a stale shard is hidden from all peers, and is emptied as soon
+as enough other replicas are intact.
 """
 
 from __future__ import annotations
@@ -84,15 +85,12 @@ class Incarnation:
     last_seen_ms: int
     """When the peer was last heard from."""
     missed_gc: bool = False
-    """Whether tombstones were collected without the peer, so that it may still have deleted
-    rows."""
+    """Whether a release up to 0.3.0 has collected tombstones without the peer."""
 
     def is_continued_by(self, store: bytes, sequence: int) -> bool:
         """Return whether a store with this id and sequence can be a later state of the remembered
         one."""
-        return not self.missed_gc and (
-            not self.store or (self.store == store and self.sequence <= sequence)
-        )
+        return not self.store or (self.store == store and self.sequence <= sequence)
 
     def encode(self) -> bytes:
         return encode(TAG, [self.store, self.sequence, self.last_seen_ms, self.missed_gc])

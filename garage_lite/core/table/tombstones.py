@@ -5,8 +5,7 @@ is then left for it to suppress, and none can arrive later, because the tombston
 message in flight. All replicas are first sent the tombstone, and then instructed to drop exactly
 that value.
 
-A replica that has been silent for DEAD_MS is not waited for. All other replicas must agree that it
-is dead, and must record that it missed the collection.
+A replica is waited for however long it is away. Only a layout change ends that.
 """
 
 from __future__ import annotations
@@ -23,7 +22,6 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SPECS
 
-DEAD_MS: Final = 10 * 86_400_000
 STAGGER_US: Final = 3_600_000_000
 """Delay between the replicas of a partition. The first collects a tombstone at once and each
 further one this much later, when there is usually nothing left to do."""

@@ -108,6 +108,9 @@ class SlowPeers:
     def round_trip(self, node: NodeId) -> float:
         return self._world.round_trip(self._number, node[0] - 1)
 
+    def on_connected(self, listener) -> None:
+        """Do nothing. The tests of reconnections run in tests/sim."""
+
 
 class Member:
     """One node of `Replicas`."""

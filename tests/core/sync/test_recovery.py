@@ -66,5 +66,4 @@ def test_a_store_follows_the_one_remembered_if_it_is_that_one_grown() -> None:
     assert seen.is_continued_by(b"one", 10) and seen.is_continued_by(b"one", 11)
     assert not seen.is_continued_by(b"one", 9)
     assert not seen.is_continued_by(b"two", 11)
-    assert not Incarnation(b"one", 10, 0, missed_gc=True).is_continued_by(b"one", 11)
     assert Incarnation(b"", 0, 0).is_continued_by(b"two", 0), "nothing is remembered"

@@ -56,9 +56,9 @@ class AntiEntropy:
         digests = RowDigests(store)
         counts = tables.rows.counts
         SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
-        peers = PeerIncarnations(cluster, store, state, clock, recovering)
+        peers = PeerIncarnations(cluster, layout, store, state, clock, recovering)
         exchange = RowExchange(cluster, layout, store, tables.rows, digests, throttle, level_of)
-        tombstones = TombstoneCollector(cluster, layout, store, tables.rows, peers)
+        tombstones = TombstoneCollector(cluster, layout, store, tables.rows)
         return cls(
             store,
             tables,

@@ -5,27 +5,33 @@ a higher sequence for a node, that node has lost acknowledged rows and begins to
 updates its record only after the node has confirmed this. This module must not know how recovery
 works.
 
-    sync/hello: [store, sequence, aware, memory] -> [store, sequence, memory]
+    sync/hello: [store, sequence, aware, memory, absent] -> [store, sequence, memory, absent]
                 memory: [store, sequence, missed] as the sender remembers the receiver, or nil
-                aware:  the sender has accepted the receiver's record of it and is recovering
+                aware:  the sender has acted on the receiver's record of it
+                absent: [[node, time of the last contact], ...] for the nodes that are down
+
+core/sync/missed_collections.py explains `missed` and `absent`. Releases up to 0.3.0 do not send
+`absent`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
+from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.sync.recovery import MISSED_COLLECTION, OUT_OF_DATE, RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.errors import GarageLiteError, InvalidArgument
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, NodeError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
+from garage_lite.core.sync.missed_collections import LATER_MS_MIN
 from garage_lite.core.sync.recovery import Incarnation
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.wire.send_queue import URGENT
@@ -56,12 +62,14 @@ class PeerIncarnations:
     def __init__(
         self,
         cluster: Cluster,
+        layout: ClusterLayout,
         store: MetadataStore,
         state: NodeState,
         clock: Clock,
         recovering: RecoveryTracker,
     ) -> None:
         self._cluster = cluster
+        self._layout = layout
         self._store = store
         self._state = state
         self._clock = clock
@@ -107,22 +115,18 @@ class PeerIncarnations:
         return self._seen[node]
 
     def silent_ms(self, node: NodeId) -> int:
-        """Return the time since the peer was last heard from.
+        """Return the wall clock time since the peer's last hello in this run, or 0 without one."""
+        return self._clock.now_ms() - self._seen[node].last_seen_ms if node in self._checked else 0
 
-        For a peer that was never heard from, the time counts from the first call.
-        """
-        if node == self._cluster.node:
-            return 0
-        seen, now_ms = self.seen(node), self._clock.now_ms()
-        if not seen.last_seen_ms:
-            self._seen[node] = seen = replace(seen, last_seen_ms=now_ms)
-        return now_ms - seen.last_seen_ms
-
-    async def record_missed_gc(self, nodes: Iterable[NodeId]) -> None:
-        """Record durably that tombstones are about to be collected without these nodes."""
-        for node in nodes:
-            if not self.seen(node).missed_gc:
-                await self._remember(node, replace(self.seen(node), missed_gc=True), durable=True)
+    async def _withdraw_lone_reports(self) -> None:
+        """Forget the collections that this node made without most others, since older releases
+        would believe it."""
+        nodes = self._layout.history.storage_nodes()
+        marked = [node for node in nodes if self.seen(node).missed_gc]
+        if 2 * len(marked) >= len(nodes):
+            self._seen |= {node: replace(self._seen[node], missed_gc=False) for node in marked}
+            for node in marked:
+                await self._remember(node, self._seen[node], durable=True)
 
     async def _remember(self, node: NodeId, seen: Incarnation, *, durable: bool) -> None:
         self._seen[node] = seen
@@ -143,29 +147,28 @@ class PeerIncarnations:
         reply = await self._cluster.call(
             node,
             HELLO,
-            [*self._own(node), aware, self._packed_record(node)],
+            [*self._own(node), aware, self._packed_record(node), self._absent()],
             timeout=CALL_SECONDS,
             priority=URGENT,
         )
         match reply.payload:
-            case [bytes() as store, int() as sequence, memory, *_]:
+            case [bytes() as store, int() as sequence, memory, *more]:
                 if aware:
                     self._aware.discard(node)
                 await self._update_record(node, store, sequence, aware=False)
-                lost = await self._check_peer_record(node, memory)
+                has_acted = await self._check_peer_record(node, memory, *more)
             case _:
                 raise InvalidArgument("a peer sent a malformed handshake response")
-        if lost and not aware:
+        if has_acted and not aware:
             await self.exchange_hello(node)
 
     async def _on_hello(self, request: RpcRequest) -> list[Any]:
         match request.payload:
-            case [bytes() as store, int() as sequence, bool() as aware, memory, *_]:
-                response = [*self._own(request.peer), self._packed_record(request.peer)]
-                if aware:
-                    response[-1] = None
+            case [bytes() as store, int() as sequence, bool() as aware, memory, *more]:
+                record = None if aware else self._packed_record(request.peer)
+                response = [*self._own(request.peer), record, self._absent()]
                 await self._update_record(request.peer, store, sequence, aware=aware)
-                if await self._check_peer_record(request.peer, memory):
+                if await self._check_peer_record(request.peer, memory, *more):
                     self.wake()
                 return response
         raise InvalidArgument("a peer sent a malformed handshake")
@@ -187,41 +190,68 @@ class PeerIncarnations:
         self, node: NodeId, store: bytes, sequence: int, *, aware: bool
     ) -> None:
         before, now_ms = self.seen(node), self._clock.now_ms()
-        if aware or before.is_continued_by(store, sequence):
+        if aware or (before.is_continued_by(store, sequence) and not before.missed_gc):
             seen = Incarnation(store, sequence, now_ms)
         else:
             seen = replace(before, last_seen_ms=now_ms)
         durable = (seen.store, seen.missed_gc) != (before.store, before.missed_gc)
         await self._remember(node, seen, durable=durable or seen.sequence < before.sequence)
 
-    async def _check_peer_record(self, node: NodeId, memory: Any) -> bool:
-        """Check a peer's record of this node. If it shows a loss, begin recovery and return
-        True."""
+    def _absent(self) -> list[tuple[NodeId, int]]:
+        down = [node for node in self._layout.lookup.nodes if not self._cluster.is_up(node)]
+        return [(node, self.seen(node).last_seen_ms) for node in down]
+
+    def _seen_later(self, absent: Any) -> set[NodeId]:
+        """Return the nodes in a peer's `absent` that it heard from long after this node did."""
+        found = set()
+        for one in absent if isinstance(absent, list) else ():
+            match one:
+                case [bytes() as node, int() as at_ms] if node in self._layout.lookup.nodes:
+                    if at_ms - self.seen(NodeId(node)).last_seen_ms >= LATER_MS_MIN:
+                        found.add(NodeId(node))
+        return found
+
+    async def _check_peer_record(
+        self, node: NodeId, memory: Any, absent: Any = None, *_: Any
+    ) -> bool:
+        """Check a peer's record of this node, and begin a recovery if it shows a loss. Return
+        whether the peer should now replace its record."""
         match memory:
             case [bytes() as store, int() as sequence, bool() as missed]:
-                lost = not Incarnation(store, sequence, 0, missed).is_continued_by(*self._own(node))
+                lost = not Incarnation(store, sequence, 0).is_continued_by(*self._own(node))
             case None:
-                lost = False
+                lost = missed = False
             case _:
                 raise InvalidArgument("a peer sent a malformed incarnation record")
+        recovering, name = self._recovering, node.hex()[:16]
+        later = self._seen_later(absent)
+        recovering.reports.hear(node, self._clock.now_ms(), has_missed=missed, later=later)
         if lost and node not in self._aware:
-            why = "it was offline for too long" if missed else OUT_OF_DATE
-            stale = missed or store == self._store.position[0]
+            stale = store == self._store.position[0]
             # Every peer reports the same loss when it first connects, and again in a hello that
-            # crosses the confirmation. Tombstones, however, may have been collected since.
-            predates_startup = not missed and (node not in self._checked or not stale)
-            if not (predates_startup and self._recovering.covers_earlier_loss(stale=stale)):
-                await self._recovering.begin(
-                    f"{why}, according to node {node.hex()[:16]}", stale=stale
-                )
+            # crosses the confirmation.
+            predates_startup = node not in self._checked or not stale
+            if not (predates_startup and recovering.covers_earlier_loss(stale=stale)):
+                await recovering.begin(f"{OUT_OF_DATE}, according to node {name}", stale=stale)
             self._aware.add(node)
+        if (reporters := recovering.reports.reporters) and (
+            has_missed := recovering.has_missed_collection()
+        ) is not None:
+            if has_missed and node not in self._aware:
+                await recovering.begin(f"{MISSED_COLLECTION}, according to node {name}", stale=True)
+            self._aware |= reporters
+            reporters.clear()
         self._checked.add(node)
-        self._recovering.confirm()
-        return lost
+        recovering.confirm()
+        return (lost or missed) and node in self._aware
 
     # --- background loop
 
     async def _run(self) -> None:
+        try:
+            await self._withdraw_lone_reports()
+        except NodeError as error:
+            log.warning("The records of the peers could not be checked: %s", error.message)
         # One task per peer, so that a hung peer does not delay the reports of the others.
         async with asyncio.TaskGroup() as greetings:
             next_round, known = 0.0, self._store.position

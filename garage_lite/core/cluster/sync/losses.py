@@ -19,7 +19,7 @@ from enum import Enum
 from typing import Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE, RecoveryTracker
+from garage_lite.core.cluster.sync.recovery import MISSED_COLLECTION, OUT_OF_DATE, RecoveryTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.disk.high_water import Position
@@ -285,7 +285,7 @@ class LossTracker:
             self.due |= {FollowUp.CHECK_BLOCKS, FollowUp.RELEASE_BLOCKS}
             self.note_recovery(reason)
         else:
-            if reason.startswith(OUT_OF_DATE) and not self._pending():
+            if reason.startswith((OUT_OF_DATE, MISSED_COLLECTION)) and not self._pending():
                 await self._add(LossKind.OLDER_METADATA, reason)
             if self._pending():
                 await self._make_final()

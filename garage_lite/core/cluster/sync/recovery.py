@@ -1,9 +1,8 @@
 """Tracks whether this node may have lost rows that it once acknowledged.
 
-The node's store may be new, restored from an older state or damaged, or the node may have been
-offline during a tombstone collection. It then recovers shard by shard. Until it has merged a
-shard's rows from enough other replicas, it accepts writes to the shard but serves no reads and
-deletes no blocks.
+The node's store may be new, restored from an older state or damaged. It then recovers shard by
+shard. Until it has merged a shard's rows from enough other replicas, it accepts writes to the shard
+but serves no reads and deletes no blocks. A node that was only away has lost nothing.
 
 Peers remember the node's store, and their reports determine whether rows were lost. After a start,
 the node's state is unconfirmed until the first peer has reported.
@@ -26,7 +25,8 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.model.rowkeys import partition_of_row, table_of
 from garage_lite.core.sync.digest import Shard, shard_of
-from garage_lite.core.sync.recovery import RecoveryProgress, recovered
+from garage_lite.core.sync.missed_collections import CollectionReports
+from garage_lite.core.sync.recovery import RecoveryProgress, RecoverySources, recovered
 from garage_lite.core.table.schema import is_local
 from garage_lite.core.table.specs import SPECS, TableGroup
 from garage_lite.core.tasks import wait_for_event
@@ -45,6 +45,8 @@ _INCOMPLETE: Final = "recovery incomplete"
 """Set when a shard was recovered only from replicas that may have lost rows too."""
 OUT_OF_DATE: Final = "its metadata is new or out of date"
 """How the reason of a recovery begins if a peer remembers a newer store."""
+MISSED_COLLECTION: Final = "it was offline for too long"
+"""How it begins after a collection without this node. Releases up to 0.3.0 have stored this."""
 
 
 async def _ignore_end(reason: str, is_complete: bool) -> None:
@@ -79,6 +81,7 @@ class RecoveryTracker:
         self._connected = connected
         self.unresponsive: set[NodeId] = set()
         """The connected peers whose hello request failed."""
+        self.reports = CollectionReports()
         self.on_begin: Callable[[], None] = lambda: None
         self.on_end: Callable[[str, bool], Awaitable[None]] = _ignore_end
         """Called with the reason when a recovery ends, and with whether the peers have restored
@@ -99,26 +102,61 @@ class RecoveryTracker:
 
     def is_recovering(self, shard: Shard) -> bool:
         """Return whether the shard is known to be possibly missing acknowledged rows."""
+        if self._may_have_missed(shard):
+            return True
         if self._progress is None or shard in self._progress.done:
             return False
+        return not self._layout.lookup.ready or bool(self._sources(shard).others)
+
+    def _sources(self, shard: Shard) -> RecoverySources:
+        """Return the replicas to recover the shard from, without those that nobody waits for.
+
+        A node that has only missed a collection has lost nothing. One replica that stayed with the
+        majority is then enough.
+        """
         lookup = self._layout.lookup
-        return not lookup.ready or bool(recovery_sources(lookup, shard, self._here).others)
+        others, needed = recovery_sources(lookup, shard, self._here)
+        if (self.reason or "").startswith(MISSED_COLLECTION):
+            others -= self.reports.represented_by(others).difference(self._connected())
+            needed = min(needed, len(others))
+        return RecoverySources(others - lookup.given_up.difference(self._connected()), needed)
+
+    def excluded_sources(self, shard: Shard) -> frozenset[NodeId]:
+        """Return the replicas that the shard's recovery does not wait for."""
+        return self._others(shard) - self._sources(shard).others
+
+    def awaited(self) -> set[NodeId]:
+        """Return the unconnected nodes without which some shard can't be recovered."""
+        found: set[NodeId] = set()
+        for others, needed in {self._sources(shard) for shard in self.remaining()}:
+            if len(others.intersection(self._connected())) < needed:
+                found |= others.difference(self._connected())
+        return found
+
+    def _others(self, shard: Shard) -> frozenset[NodeId]:
+        return recovery_sources(self._layout.lookup, shard, self._here).others
+
+    def _may_have_missed(self, shard: Shard) -> bool:
+        reports, gone = self.reports, self._layout.lookup.given_up
+        return bool(reports.reporters) and reports.is_possible(self._others(shard), gone)
+
+    def has_missed_collection(self) -> bool | None:
+        """Judge the peers' reports. Return None while that depends on a peer that is silent."""
+        shards = shards_of(self._layout.lookup, self._here)
+        if any(map(self.reports.is_proven, set(map(self._others, shards)))):
+            return True
+        return None if any(map(self._may_have_missed, shards)) else False
 
     def can_serve(self, key: bytes) -> bool:
         """Return whether this node may serve a read of the row."""
-        if self._progress is None and self._peer_reported.is_set():
+        if self._progress is None and self._peer_reported.is_set() and not self.reports.reporters:
             return True
         shard = _shard_to_read(key)
         if shard is None:
             return True
         if not self.confirmed:
-            lookup = self._layout.lookup
             # A node that has lost its disk has also lost the layout.
-            others = (
-                recovery_sources(lookup, shard, self._here).others
-                if lookup.ready
-                else self._connected()
-            )
+            others = self._others(shard) if self._layout.lookup.ready else self._connected()
             if others:
                 return False
         return not self.is_recovering(shard)
@@ -144,11 +182,12 @@ class RecoveryTracker:
     def is_stale(self, shard: Shard) -> bool:
         """Return whether the shard may contain deleted rows for which no tombstone remains."""
         progress = self._progress
-        return progress is not None and progress.hides(shard) and self.is_recovering(shard)
+        is_hidden = progress is not None and progress.hides(shard) and self.is_recovering(shard)
+        return is_hidden or self._may_have_missed(shard)
 
     def may_have_stale_rows(self) -> bool:
-        """Return whether a recovery of a stale store is in progress."""
-        return self._progress is not None and self._progress.stale
+        """Return whether a recovery of a stale store is in progress, or may be about to begin."""
+        return bool(self.reports.reporters) or (self._progress is not None and self._progress.stale)
 
     def hides(self, shard: Shard) -> bool:
         """Return whether the shard's rows must be neither served nor pushed to peers."""
@@ -160,7 +199,9 @@ class RecoveryTracker:
         Return True to drop them, because other replicas have everything that was acknowledged.
         Return False to keep them, because no replica has more. Return None to wait.
         """
-        wanted = recovery_sources(self._layout.lookup, shard, self._here)
+        if self._may_have_missed(shard):
+            return None
+        wanted = self._sources(shard)
         if len(wanted.others & intact) >= wanted.needed:
             return True
         return False if wanted.others <= intact | partial else None
@@ -174,7 +215,7 @@ class RecoveryTracker:
 
     def remaining(self) -> list[Shard]:
         """Return the shards that are not yet recovered."""
-        if self._progress is None:
+        if self._progress is None and not self.reports.reporters:
             return []
         shards = shards_of(self._layout.lookup, self._here)
         return [shard for shard in shards if self.is_recovering(shard)]
@@ -250,12 +291,12 @@ class RecoveryTracker:
             return False
         merged_from = self._partial if shard in partial else self._intact
         merged_from.setdefault(shard, set()).add(node)
-        wanted = recovery_sources(self._layout.lookup, shard, self._here)
+        wanted = self._sources(shard)
         return recovered(wanted, self._intact.get(shard, ()), self._partial.get(shard, ()))
 
     def _is_restored(self, shard: Shard) -> bool:
         """Return whether enough intact replicas were merged to have every acknowledged row."""
-        others, needed = recovery_sources(self._layout.lookup, shard, self._here)
+        others, needed = self._sources(shard)
         return len(others & self._intact.get(shard, set())) >= needed
 
     async def mark_cleaned(self, shards: Collection[Shard], begun: int) -> None:

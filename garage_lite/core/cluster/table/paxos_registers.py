@@ -192,27 +192,29 @@ class PaxosRegisters:
             bytes((Table.UNDECIDED,)), bytes((Table.UNDECIDED + 1,))
         )
 
-    async def recover_from(self, node: NodeId, partition: int) -> None:
+    async def recover_from(
+        self, node: NodeId, partition: int, gone: frozenset[NodeId] = frozenset()
+    ) -> None:
         """Recover a partition's Paxos state from `node`, for a replica that lost its own.
 
-        Every register that is undecided on `node` is resolved. If the other replicas are too few
-        for that, this replica copies the state of `node` instead. It then rejects all ballots up to
-        the present.
+        Every register that is undecided on `node` is resolved. If the other replicas that are not
+        `gone` are too few for that, this replica copies the state of `node` instead. It then
+        rejects all ballots up to the present.
 
         The replica may act as an acceptor again after recovering from enough replicas to intersect
         every quorum. Raises the errors of `settle`, and RPC errors.
         """
         for register in await self._undecided_on(node, partition):
-            if self._needs_all(register):
+            if self._needs_all(register, gone):
                 await self._take_over(node, register)
             else:
                 await self.settle(register)
         ballot = Ballot(await self._stamp(0), self._cluster.node)
         await self._service.raise_promise_floor(partition, ballot)
 
-    def _needs_all(self, register: bytes) -> bool:
+    def _needs_all(self, register: bytes, gone: frozenset[NodeId]) -> bool:
         """Return whether a quorum is impossible without this node."""
-        sets = voters(self._layout.lookup, register)
+        sets = [one.without(gone) for one in voters(self._layout.lookup, register)]
         here = self._cluster.node
         return any(here in one.nodes and one.needed == len(one.nodes) for one in sets)
 

@@ -136,14 +136,17 @@ class AntiEntropyWorker:
         """For each stale shard, the peers that responded: those with a complete copy, and the
         others."""
         self._compared: set[Shard] = set()
-        """Shards that were synced with a peer since startup and since they were assigned to this
-        node."""
+        """Shards that were synced with a peer since this node could last have missed a write: since
+        startup, since they were assigned to it, and since a peer has reconnected."""
+        self._reconnected: set[NodeId] = set()
+        """The peers that have connected since they were last queued."""
         self._behind_until_us = 0.0
         self._compare_timer: asyncio.TimerHandle | None = None
         self._compare_again_us = 0
         sync.layout.on_change(self._on_layout_change)
-        sync.peers.on_met(self._on_peer_connected)
-        sync.recovering.on_begin = self._wake.set
+        sync.cluster.peers.on_connected(self._on_connected)
+        sync.peers.on_met(self._sync_soon_with)
+        sync.recovering.on_begin = self._on_recovery
 
     # --- triggers and status
 
@@ -166,10 +169,32 @@ class AntiEntropyWorker:
         self._compare_timer = None
         self._compare_again_us = self._now_us() + int(RETRY_SECONDS * 1_000_000)
         for peer in self._peers.met:
-            self._on_peer_connected(peer)
+            self._sync_soon_with(peer)
 
-    def _on_peer_connected(self, node: NodeId) -> None:
+    def _sync_soon_with(self, node: NodeId) -> None:
         self._wanted.add(node)
+        self._wake.set()
+
+    def _on_connected(self, node: NodeId, level: int) -> None:
+        """Compare again whatever the peer could write without this node.
+
+        The peers that stayed connected come first. If they agree, the other side is the one that
+        is behind.
+        """
+        lookup = self._layout.lookup
+        missable = {
+            shard
+            for shard in self._compared
+            for one in replica_sets(lookup, shard)
+            if node in one.nodes and one.needed < len(one.nodes)
+        }
+        self._reconnected.add(node)
+        if missable:
+            self._compared -= missable
+            self.sync_all_now()
+
+    def _on_recovery(self) -> None:
+        self._responders.clear()
         self._wake.set()
 
     def _on_layout_change(self) -> None:
@@ -324,7 +349,9 @@ class AntiEntropyWorker:
         mine = shards_of(lookup, self._node)
         # Block references come first, so that their blocks are fetched beside the other rows.
         groups = ((TableGroup.CATALOG, TableGroup.DATA), (TableGroup.METADATA,))
-        for some, peer in product(groups, sorted(wanted)):
+        steady, new = sorted(wanted - self._reconnected), sorted(wanted & self._reconnected)
+        self._reconnected -= wanted
+        for some, peer in (*product(groups, steady), *product(groups, new)):
             theirs = {shard for shard in shards_of(lookup, peer) if shard.group in some}
             shared = [shard for shard in mine if shard in theirs]
             for at in range(0, len(shared), BATCH_SHARDS):
@@ -389,14 +416,14 @@ class AntiEntropyWorker:
         exchange includes the values chosen here.
         """
         lost = {
-            shard.partition
+            shard.partition: self._recovering.excluded_sources(shard)
             for shard in shards
             if shard.group is not TableGroup.DATA and self._recovering.is_recovering(shard)
         }
         order = sorted(lost)
         for at in range(0, len(order), _CONCURRENT_RECALLS_MAX):
             some = order[at : at + _CONCURRENT_RECALLS_MAX]
-            await gather_or_cancel(self._registers.recover_from(peer, each) for each in some)
+            await gather_or_cancel(self._registers.recover_from(peer, n, lost[n]) for n in some)
         return bool(lost)
 
     async def _reset_stale_shards(
@@ -426,7 +453,8 @@ class AntiEntropyWorker:
         await self._recovering.end_if_done()
         history, lookup = self._layout.history, self._layout.lookup
         number = self._pushes.number
-        if number != lookup.ack_floor or number <= history.floor:
+        # A recovering node may lack rows, so it must not make up a quorum of synced replicas.
+        if number != lookup.ack_floor or number <= history.floor or self._recovering.reason:
             return
         reached = history.trackers.get(Tracker.SYNC, self._node, history.floor)
         if reached < number and not self._pushes.any_remaining(lookup, self._node):
@@ -466,8 +494,8 @@ class AntiEntropyWorker:
         """Return whether rows that this node no longer owns can be dropped without consulting
         peers.
 
-        That is the case if it or the other replicas have handed them over, or if it was offline for
-        so long that no peer may accept them.
+        That is the case if it or the other replicas have handed them over, or if it is recovering,
+        so that no peer may accept them.
         """
         handed_over = self._synced >= lookup.versions[0] or self._was_replaced(lookup, shard)
         return (self._consistent and handed_over) or self._recovering.reason is not None

@@ -12,7 +12,9 @@ A replica reports that it has synced only when none of its Paxos proposals is un
 cannot decide them while most replicas are down. This worker decides them among the replicas that
 are left. It uses the ordinary Paxos endpoints, so those replicas need not know of the request.
 
-    layout/links: nil -> [node, ...]      the nodes to which the receiver has a link
+    layout/links: nil -> [node, ..., [node, ...]]
+                  the nodes to which the receiver has a link, and those that its recovery waits
+                  for. Releases up to 0.3.0 neither send nor read the inner list.
     stored request = [1, layout version, [node, ...]]
 """
 
@@ -21,7 +23,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.layout.state import ClusterLayout, Skipped
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
@@ -74,6 +76,7 @@ class DeadNodeWorker:
         self._layout = layout
         self._cluster = sync.cluster
         self._registers = sync.tables.registers
+        self._recovering = sync.recovering
         self._clock = sync.clock
         self._state = state
         stored = state.get(_ROW)
@@ -81,6 +84,8 @@ class DeadNodeWorker:
         self._changing = asyncio.Lock()
         self._linked_to_peers: set[NodeId] = set()
         """The nodes to which a peer had a link when the peers were last asked."""
+        self._awaited: set[NodeId] = set()
+        """The nodes that the recovery of this node or of a peer waited for at that time."""
         self._down_since: dict[NodeId, float] = {}
         """For each node that is down during a layout change, the loop time of the first check that
         found it so."""
@@ -93,7 +98,7 @@ class DeadNodeWorker:
         """Return the nodes that are down and that the layout change waits for, with the reason."""
         history = self._layout.history
         requested = self._request.nodes if self._request.number == history.current.number else ()
-        return history.obstacles(self._down(), requested)
+        return history.obstacles(self._down(), requested, self._awaited)
 
     async def skip(self, number: int, *, allow_missing_data: bool) -> Skipped:
         """Skip the nodes that have been down for WATCH_SECONDS, up to layout version `number`.
@@ -169,11 +174,14 @@ class DeadNodeWorker:
         wanted = len(self._layout.history.active) > 1 and self._unconnected()
         peers = sorted(self._cluster.peers.connected()) if wanted else []
         found = await gather_or_cancel(self._links_of(peer) for peer in peers)
-        self._linked_to_peers = set().union(*found)
+        items = [item for reply in found for item in reply]
+        self._linked_to_peers = _nodes_in(items)
+        awaited = [_nodes_in(item) for item in items if isinstance(item, list)]
+        self._awaited = self._recovering.awaited().union(*awaited) if wanted else set()
         now, down = asyncio.get_running_loop().time(), self._down() if wanted else ()
         self._down_since = {node: self._down_since.get(node, now) for node in down}
 
-    async def _links_of(self, peer: NodeId) -> set[NodeId]:
+    async def _links_of(self, peer: NodeId) -> list[Any]:
         """Return the peer's links. An older release does not tell them, but it relays for this
         node, which then has a link of its own."""
         try:
@@ -182,12 +190,11 @@ class DeadNodeWorker:
             )
         except NodeError as error:
             log.debug("node %s did not report its links: %s", peer.hex()[:16], error)
-            return set()
-        links = reply.payload if isinstance(reply.payload, list) else []
-        return {NodeId(node) for node in links if isinstance(node, bytes)}
+            return []
+        return reply.payload if isinstance(reply.payload, list) else []
 
-    async def _on_links(self, request: RpcRequest) -> list[NodeId]:
-        return sorted(self._cluster.peers.connected())
+    async def _on_links(self, request: RpcRequest) -> list[Any]:
+        return [*sorted(self._cluster.peers.connected()), sorted(self._recovering.awaited())]
 
     # --- giving up data
 
@@ -213,3 +220,7 @@ class DeadNodeWorker:
         if request != self._request:
             await self._state.set(_ROW, request.encode() if request.nodes else None)
             self._request = request
+
+
+def _nodes_in(items: list[Any]) -> set[NodeId]:
+    return {NodeId(item) for item in items if isinstance(item, bytes)}

@@ -4,6 +4,9 @@ Each tombstone is queued in the WAL record that creates it, as a TOMBSTONE row o
 `core/table/tombstones.py` defines the conditions for dropping one. A single node has no peers to
 consult, and does not wait for the due time while it is short of space.
 
+While a replica is away, the entries of its tombstones stay in the queue unchanged. The worker reads
+past them once, and again when a node connects or the layout changes.
+
 A node with little room notes only the buckets of its tombstones (see `WriteBatch.queue_tombstone`).
 The worker later searches those buckets and queues what it finds.
 """
@@ -80,12 +83,21 @@ class TombstoneGcWorker:
         self._recovering = sync.recovering
         self._calls = sync.tombstones
         self._node = sync.cluster.node
+        self._is_up = sync.cluster.is_up
+        self._passed_to = b""
+        """The queue entries before this key wait for a replica that is away."""
+        self._reachable: object = None
+        """The layout versions and the running nodes for which `_passed_to` holds."""
         self._collected = 0
         self._search: _Search | None = None
         self._search_at_us: dict[bytes, int] = {}
         """When to search each bucket with unqueued tombstones, even if it keeps getting more."""
 
     async def work(self) -> StepResult:
+        lookup = self._layout.lookup
+        reachable = lookup.versions, [node for node in lookup.nodes if self._is_up(node)]
+        if reachable != self._reachable:
+            self._reachable, self._passed_to = reachable, b""
         due = await self._due()
         if not due:
             return await self._queue_unqueued()
@@ -103,7 +115,9 @@ class TombstoneGcWorker:
         ended: list[Change] = []
         for queue_key, state in due:
             owners = self._owners(row_of(queue_key))
-            if self._node not in owners or self._value(queue_key) is None:
+            if self._node in owners and not all(map(self._is_up, owners)):
+                self._passed_to = queue_key + b"\x00"
+            elif self._node not in owners or self._value(queue_key) is None:
                 ended.append(done(queue_key))
             elif later := postpone_until_turn(queue_key, state, owners.index(self._node)):
                 ended += later
@@ -111,7 +125,8 @@ class TombstoneGcWorker:
                 groups.setdefault(owners, []).append(queue_key)
         for owners, queue_keys in groups.items():
             ended += await self._collect(owners, queue_keys)
-        await self._tables.write(ended, deletes_only=True)
+        if ended:
+            await self._tables.write(ended, deletes_only=True)
         return BUSY
 
     async def _queue_unqueued(self) -> StepResult:
@@ -240,7 +255,8 @@ class TombstoneGcWorker:
     async def _due(self) -> list[QueueEntry]:
         found: list[QueueEntry] = []
         until_us = self._clock.now_us() + (_DELAY_US - _EARLY_AGE_US if self._is_early else 0)
-        async for keys, values in self._tables.scan(*due_before(until_us)):
+        start, end = due_before(until_us)
+        async for keys, values in self._tables.scan(min(max(start, self._passed_to), end), end):
             found += zip(keys, values, strict=True)
             if len(found) >= BATCH:
                 break

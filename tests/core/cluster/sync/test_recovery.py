@@ -191,30 +191,6 @@ def test_a_disk_that_lost_a_few_seconds_of_synced_writes_is_detected() -> None:
     run(main())
 
 
-@pytest.mark.tier("medium")
-def test_a_node_that_missed_the_end_of_tombstones_recovers() -> None:
-    async def main() -> None:
-        async with Syncing(3) as w:
-            await settle(w)
-            await written(w, version("k", 1))
-            await settle(w)
-            w.cut(2)
-            await asyncio.sleep(20)
-            for node in (0, 1):
-                await w.sync[node].peers.record_missed_gc([node_id(2)])
-                await w.members[node].store.commit([(version("k", 1)[0].key, None)])
-                await w.members[node].store.commit([(version("k", 1)[1].key, None)])
-            w.heal()
-            await asyncio.sleep(3)
-            assert recovering(w, 2)
-            await w.until(lambda: not recovering(w, 2))
-            await settle(w)
-            assert w.rows(0) == w.rows(1) == w.rows(2) == {}
-            assert not any(w.sync[node].peers.seen(node_id(2)).missed_gc for node in (0, 1))
-
-    run(main())
-
-
 def test_rows_that_only_a_restored_node_has_stay_where_no_other_is_whole() -> None:
     """All nodes were restored from backups of different ages."""
 

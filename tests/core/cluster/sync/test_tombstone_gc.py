@@ -8,10 +8,12 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.cluster.sync.tombstone_gc import FORGET, HOLD
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.table.tombstones import DEAD_MS, RETRY_US, STAGGER_US
+from garage_lite.core.table.tombstones import RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
-from tests.core.cluster.sync.sample_rows import deletion, reference, version
+from garage_lite.core.wire.mux import PeerFailed
+from tests.core.cluster.sync.sample_rows import bucket, deletion, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
@@ -91,44 +93,79 @@ def test_i26_an_owner_that_is_away_for_a_while_is_waited_for() -> None:
 
 
 @pytest.mark.tier("medium")
-def test_i27_i29_a_dead_owner_stops_no_collection_and_brings_nothing_back() -> None:
+def test_i27_an_owner_that_was_cut_off_for_a_year_is_only_behind() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
-            await asyncio.sleep(1)
-            await w[0].write(version("k", 1))
+            await write_and_delete(w)
+            await w[0].write(version("later", 3))
             await w.rounds(seconds=30)
             w.cut(2)
             await asyncio.sleep(20)
-            await w[0].write(deletion("k", 2))
+            await w[0].write(deletion("later", 4))
             await asyncio.sleep(1)
-            w.pass_time(DEAD_MS + DAY_MS)
-            await asyncio.sleep(20)
-            await w.sweep(0, 1)
-            w.pass_time(LATER_MS)
-            await w.sweep(0, 1)
-            assert w.rows(0) == w.rows(1) == {}
-            assert w.rows(2)
-            assert w.sync[0].peers.seen(node_id(2)).missed_gc
+            before = [w.rows(node) for node in range(3)]
+            for _ in range(2):
+                w.pass_time(183 * DAY_MS)
+                await w.sweep()
+            assert [w.rows(node) for node in range(3)] == before
             w.heal()
             await asyncio.sleep(3)
-            assert w.sync[2].recovering.reason is not None
-            await w.until(lambda: w.sync[2].recovering.reason is None)
-            await w.rounds(seconds=30)
+            assert [w.sync[node].recovering.round for node in range(3)] == [0, 0, 0]
+            await w.sweep()
             assert [w.rows(node) for node in range(3)] == [{}, {}, {}]
 
     run(main())
 
 
-def test_an_owner_dead_to_one_alone_is_waited_for() -> None:
+def test_waiting_for_an_owner_writes_nothing() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
             await write_and_delete(w)
             w.cut(2)
-            w.pass_time(DEAD_MS + DAY_MS)
-            await asyncio.sleep(20)
-            heard = w.sync[1].peers
-            await heard._update_record(node_id(2), b"s" * 16, 1, aware=True)
+            w.pass_time(30 * DAY_MS)
             await w.sweep(0, 1)
-            assert len(w.rows(0)) == len(w.rows(1)) == 2
+            before = [member.store.position for member in w.members[:2]]
+            for _ in range(3):
+                w.pass_time(DAY_MS)
+                await w.sweep(0, 1)
+            assert [member.store.position for member in w.members[:2]] == before
+            assert queued(w, 0) == queued(w, 1) == 2
+
+    run(main())
+
+
+@pytest.mark.tier("medium")
+def test_an_absent_node_holds_back_only_its_own_partitions() -> None:
+    async def main() -> None:
+        async with Syncing(4, copies=3) as w:
+            await asyncio.sleep(1)
+            w.cut(3)
+            lookup = w.members[0].layout.lookup
+            own, other = (
+                next(n for n in range(256) if lookup.holds(node_id(3), bucket(n)[0]) is holds)
+                for holds in (True, False)
+            )
+            for number in range(150):
+                await w[0].write(deletion(f"k{number}", 2, where=own))
+            await w[0].write(deletion("k", 2, where=other))
+            for _ in range(2):
+                w.pass_time(TOMBSTONE_DELAY_MS + LATER_MS)
+                await w.sweep(0, 1, 2)
+            left = {key for node in range(3) for key in w.rows(node)}
+            assert len(left) == 150 and {key[1] for key in left} == {own}
+
+    run(main())
+
+
+@pytest.mark.parametrize("endpoint", [HOLD, FORGET])
+def test_an_older_release_cannot_collect_here_without_an_owner(endpoint) -> None:
+    async def main() -> None:
+        async with Syncing(3) as w:
+            await write_and_delete(w)
+            w.cut(2)
+            w.pass_time(30 * DAY_MS)
+            before = w.rows(1)
+            answer = await w.answer(0, 1, endpoint, [1, [node_id(2)], [*map(list, before.items())]])
+            assert isinstance(answer, PeerFailed) and w.rows(1) == before
 
     run(main())
