@@ -33,7 +33,7 @@ PEERS_MAX: Final = 256
 HOST_CHARS_MAX: Final = 253
 """The longest DNS name."""
 FORGET_MS: Final = 10 * 24 * 3_600_000
-"""A node that no peer has seen for this long is no longer gossiped or dialled."""
+"""A node that no peer has seen for this long is forgotten, unless it is in the layout."""
 DIAL_FIRST_MS: Final = 500
 DIAL_MAX_MS: Final = 60_000
 RELAYED_MS: Final = 120_000
@@ -91,6 +91,8 @@ class PeerBook:
     def __init__(self, me: NodeId) -> None:
         self._me = me
         self.nodes: dict[NodeId, PeerEntry] = {}
+        self.layout_nodes: Callable[[], Collection[NodeId]] = tuple
+        """Returns the nodes that are dialled however long they have been away."""
         self.relayed: dict[NodeId, int | None] = {}
         """The nodes whose last link went through a relay, with its start, or None if it is down."""
 
@@ -275,7 +277,7 @@ class PeerBook:
         for node in sorted(self.nodes if only is None else self.nodes.keys() & set(only)):
             known = self.nodes[node]
             self._refresh(known, now_ms)
-            if known.seen_ms is None or now_ms - known.seen_ms > FORGET_MS:
+            if known.seen_ms is None or self._is_expired(node, now_ms - known.seen_ms):
                 continue
             aged_addresses = [
                 [str(address), max(now_ms - entry.good_ms, 0)]
@@ -296,7 +298,7 @@ class PeerBook:
         """
         updated: set[NodeId] = set()
         for node, seen_age_ms, aged_addresses in read_gossip(gossip):
-            if node == self._me or not is_allowed(node) or seen_age_ms > FORGET_MS:
+            if node == self._me or not is_allowed(node) or self._is_expired(node, seen_age_ms):
                 continue
             for address, age_ms in aged_addresses:
                 if self.learn(node, address, AddressSource.GOSSIPED, now_ms, age_ms):
@@ -316,15 +318,18 @@ class PeerBook:
         self.nodes.pop(node, None)
         self.relayed.pop(node, None)
 
-    def expire(self, now_ms: int, kept: Collection[NodeId]) -> list[NodeId]:
-        """Drop and return the nodes that have gone unseen for FORGET_MS, except `kept` and
-        configured ones.
+    def _is_expired(self, node: NodeId, unseen_ms: int) -> bool:
+        return unseen_ms > FORGET_MS and node not in self.layout_nodes()
+
+    def expire(self, now_ms: int) -> list[NodeId]:
+        """Drop and return the nodes that have gone unseen for FORGET_MS, except those of the layout
+        and configured ones.
 
         A node that was never seen is dropped after many failed dials.
         """
         gone = []
         for node, known in self.nodes.items():
-            if known.linked is not None or node in kept or _is_configured(known):
+            if known.linked is not None or node in self.layout_nodes() or _is_configured(known):
                 continue
             never = known.seen_ms is None and known.attempts >= 20
             if never or (known.seen_ms is not None and now_ms - known.seen_ms > FORGET_MS):

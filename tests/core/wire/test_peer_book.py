@@ -156,13 +156,23 @@ def test_gossip_about_a_peer_that_is_not_allowed_is_dropped(book: PeerBook) -> N
     assert not book.nodes
 
 
+def test_a_node_of_the_layout_is_dialled_after_a_year_and_a_restart(book: PeerBook) -> None:
+    restarted, later = PeerBook(ME), NOW + 37 * FORGET_MS
+    book.layout_nodes = restarted.layout_nodes = lambda: (ME, HIGH)
+    book.learn(HIGH, place(1), AddressSource.GOSSIPED, NOW)
+    book.linked(HIGH, [place(1)], NOW)
+    book.lost(HIGH, NOW, 0)
+    assert book.expire(later) == [] and book.due(later) == [HIGH]
+    restarted.merge(book.gossip(later), NOW, everybody)
+    assert restarted.expire(NOW) == [] and restarted.addresses(HIGH) == [place(1)]
+
+
 def test_the_lost_are_forgotten_everywhere(book: PeerBook) -> None:
     book.learn(HIGH, place(1), AddressSource.GOSSIPED, NOW)
     book.linked(HIGH, [place(1)], NOW)
     book.lost(HIGH, NOW, 0)
-    assert book.expire(NOW + FORGET_MS, ()) == []
-    assert book.expire(NOW + FORGET_MS + 1, (HIGH,)) == []
-    assert book.expire(NOW + FORGET_MS + 1, ()) == [HIGH]
+    assert book.expire(NOW + FORGET_MS) == []
+    assert book.expire(NOW + FORGET_MS + 1) == [HIGH]
     stale = [[HIGH, FORGET_MS + 1, [[str(place(1)), 0]]]]
     assert not book.merge(stale, NOW, everybody)
 

@@ -183,7 +183,7 @@ class Gossip:
         if peers:
             self._turn += 1
             await self.exchange_with(peers[self._turn % len(peers)])
-        self._book.expire(self._clock.monotonic_ms(), ())
+        self._book.expire(self._clock.monotonic_ms())
 
     async def _broadcast_changes(self) -> None:
         changed, self._changed = self._changed, set()
