@@ -19,6 +19,7 @@ def wait_for_complete_copy(cluster, node):
     """Wait until the node has found that it has all writes. Return a time before that, in ms."""
     now_ms = int(time.time() * 1000)
     cluster.settle()
+    node.asked("LaunchRepairOperation?node=self", {"repairType": "tables"})
     end = time.monotonic() + 2.5 * STEP_SECONDS
     cluster.until(lambda: time.monotonic() > end)
     return now_ms

@@ -1,40 +1,41 @@
 """Records when this node last had every acknowledged write, for reading without a quorum.
 
-A node that stores all partitions compares its digests with those of its peers. If the nodes with
-the same rows are a read quorum, it has every write that was acknowledged before the comparison
-began. The time is saved only while the disk is in use, and when the quorum is lost. A restart can
-therefore make it earlier, but never later.
+Once anti-entropy has merged all rows of peers that form a read quorum with this node, it has every
+write that was acknowledged before that round began. The time is saved only while the disk is in
+use, and when the quorum is lost. A restart can therefore make it earlier, but never later.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from garage_lite.core.cluster.layout.ownership import shards_of
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
-from garage_lite.core.cluster.sync.service import SHARDS_MAX
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import PARTITIONS, NodeId
-from garage_lite.core.layout.lookup import Lookup, NodeSet
+from garage_lite.core.layout.lookup import NodeSet
 
 log = logging.getLogger(__name__)
 
 STATE_NAME: Final = "complete copy"
 STEP_SECONDS: Final = 10.0
-IDLE_MS: Final = 600_000
-"""The interval between comparisons while this node writes nothing."""
 _AWAKE_MS: Final = 180_000
 """A disk is assumed to spin for this long after a write."""
 
 
 class CopyCheck:
     def __init__(
-        self, sync: AntiEntropy, state: NodeState, lacks_blocks: Callable[[], bool]
+        self,
+        sync: AntiEntropy,
+        state: NodeState,
+        merged_us: Mapping[NodeId, int],
+        lacks_blocks: Callable[[], bool],
     ) -> None:
+        """`merged_us` is that of the anti-entropy worker."""
+        self._merged_us, self._round_us = merged_us, 0
         self._sync, self._state, self._lacks_blocks = sync, state, lacks_blocks
         self._node = sync.cluster.node
         self._complete_ms = self._saved_ms = int(state.get(STATE_NAME) or 0)
@@ -75,39 +76,27 @@ class CopyCheck:
 
     async def _step(self, agreed_us: int | None) -> None:
         sync, now_ms = self._sync, self._sync.clock.now_ms()
+        round_us = 0 if self.is_cut_off() else self._last_round_us()
         if sync.layout.single_node or sync.recovering.reason is not None or not self.stores_all():
             self._complete_ms = 0
-        elif agreed_us is not None and not self.is_cut_off():
-            begun_ms = min(now_ms, agreed_us // 1000)
-            is_recent = self._state.active_ms < self._complete_ms <= begun_ms
-            is_due = not is_recent or begun_ms - self._complete_ms > IDLE_MS
-            if is_due and await self._has_everything(sync.layout.lookup):
-                self._complete_ms = begun_ms
+        elif round_us > self._round_us and agreed_us is not None and not self._lacks_blocks():
+            self._round_us, age_ms = round_us, (sync.clock.monotonic_us() - round_us) // 1000
+            self._complete_ms = min(now_ms, agreed_us // 1000) - age_ms
         complete_ms, is_awake = self._complete_ms, now_ms - self._state.active_ms < _AWAKE_MS
         must_save = complete_ms < self._saved_ms or not self._saved_ms or self.is_cut_off()
         if complete_ms != self._saved_ms and (is_awake or must_save):
             await self._state.refresh(STATE_NAME, b"%d" % complete_ms)
             self._saved_ms = complete_ms
 
-    async def _has_everything(self, lookup: Lookup) -> bool:
-        if self._lacks_blocks() or not self._sync.recovering.confirmed:
-            return False
-        same = {self._node}
+    def _last_round_us(self) -> int:
+        """Return the last monotonic time of which this node has a read quorum's rows, or 0."""
+        lookup, merged = self._sync.layout.lookup, {self._node}
         sets = {*lookup.catalog_read_sets(), *map(lookup.read_set, range(PARTITIONS))}
-        for peer in sorted(set(lookup.nodes).intersection(self._sync.cluster.peers.connected())):
-            if await self._has_same_rows(peer, lookup):
-                same.add(peer)
-            if all(_is_quorum(same, one) for one in sets):
-                return not self._lacks_blocks()
-        return False
-
-    async def _has_same_rows(self, peer: NodeId, lookup: Lookup) -> bool:
-        shards = shards_of(lookup, peer)
-        for at in range(0, len(shards), SHARDS_MAX):
-            found = await self._sync.exchange.compare(peer, shards[at : at + SHARDS_MAX])
-            if found.differing or found.unknown or found.recovering:
-                return False
-        return True
+        for at_us, peer in sorted(((at, n) for n, at in self._merged_us.items()), reverse=True):
+            merged.add(peer)
+            if all(_is_quorum(merged, one) for one in sets):
+                return at_us
+        return 0
 
 
 def _is_quorum(nodes: Collection[NodeId], of: NodeSet | None) -> bool:

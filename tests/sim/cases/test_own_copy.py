@@ -12,7 +12,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.own_copy import OwnObjects, own_storage
-from garage_lite.core.workers.copy_check import IDLE_MS
+from garage_lite.core.workers.table.anti_entropy import ROUND_SECONDS
 from tests.core.store.world import Bytes
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import NodeDied
@@ -21,6 +21,8 @@ from tests.sim.harness.loop import fast_forward
 pytestmark = pytest.mark.tier("simulator")
 
 DAY_US = 86_400 * 10**6
+ROUND_MS = 1200 * ROUND_SECONDS
+"""The longest interval between two rounds."""
 
 
 @asynccontextmanager
@@ -76,7 +78,7 @@ def test_the_time_is_before_every_missed_write_also_after_a_power_cut(skew_us):
             await write(cluster, 1, b"missed")
             await fast_forward(120)
             since_ms = check.complete_ms
-            assert check.is_cut_off() and cut_ms - IDLE_MS - 60_000 < since_ms <= cut_ms
+            assert check.is_cut_off() and cut_ms - ROUND_MS - 60_000 < since_ms <= cut_ms
             home.kill(power=True)
         for node in cluster.nodes:
             node.clock.skew_us += 30 * DAY_US
@@ -114,10 +116,24 @@ def test_a_connected_node_that_has_missed_a_write_keeps_its_time():
             await fast_forward(1800)
             assert not check.is_cut_off() and 0 < check.complete_ms <= cut_ms
             resumed.set()
+            resumed_ms = now_ms(cluster)
             worker.sync_all_now()
             await fast_forward(120)
-            assert check.complete_ms > now_ms(cluster) - 120_000
+            assert check.complete_ms >= resumed_ms - 1
             assert await read_own(cluster, b"missed") == b"small"
+
+    run_on(test)
+
+
+def test_the_time_advances_during_continuous_uploads():
+    async def test(cluster):
+        async with checking(cluster) as check:
+            await asyncio.sleep(20)
+            begun_ms = now_ms(cluster)
+            cluster.nodes[0].running.workers.sync.sync_all_now()
+            for number in range(60):
+                await write(cluster, 1, b"%d" % number)
+            assert check.complete_ms >= begun_ms - 1
 
     run_on(test)
 
@@ -148,7 +164,7 @@ def test_the_check_lets_an_idle_disk_sleep():
             written = home.running.metadata.position
             home.running.state.refresh = lambda *call: calls.append(call)
             await fast_forward(3600)
-            assert check.complete_ms > now_ms(cluster) - IDLE_MS - 60_000
+            assert check.complete_ms > now_ms(cluster) - ROUND_MS - 60_000
             assert (calls, home.running.metadata.position) == ([], written)
 
     run_on(test)

@@ -140,6 +140,10 @@ class AntiEntropyWorker:
         startup, since they were assigned to it, and since a peer has reconnected."""
         self._reconnected: set[NodeId] = set()
         """The peers that have connected since they were last queued."""
+        self._queued_us: dict[NodeId, int] = {}
+        """When the shards of each peer were queued, unless one of them could not be merged."""
+        self.merged_us: dict[NodeId, int] = {}
+        """For each intact peer, the last monotonic time of which this node has all its rows."""
         self._behind_until_us = 0.0
         self._compare_timer: asyncio.TimerHandle | None = None
         self._compare_again_us = 0
@@ -191,6 +195,7 @@ class AntiEntropyWorker:
         self._reconnected.add(node)
         if missable:
             self._compared -= missable
+            self.merged_us.clear()
             self.sync_all_now()
 
     def _on_recovery(self) -> None:
@@ -205,6 +210,7 @@ class AntiEntropyWorker:
         if known != self._layout_known:
             self._layout_known = known
             self._compared.intersection_update(shards_of(lookup, self._node))
+            self.merged_us.clear()
             self.sync_all_now()
 
     @property
@@ -294,8 +300,12 @@ class AntiEntropyWorker:
             await self._report_progress()
             return IDLE
         peer, self._syncing = self._queue.popleft()
+        queued_us = self._queued_us.pop(peer, None)
         try:
-            await self._sync(peer, self._syncing)
+            is_merged = await self._sync(peer, self._syncing)
+            if is_merged and queued_us is not None and self._round_us:
+                is_last = all(other != peer for other, _ in self._queue)
+                (self.merged_us if is_last else self._queued_us)[peer] = queued_us
         except (Unavailable, PeerFailed) as error:
             log.debug("sync with node %s: %s", peer.hex()[:16], error)
             self._queue = deque(one for one in self._queue if one[0] != peer)
@@ -346,6 +356,7 @@ class AntiEntropyWorker:
             return
         self._wanted -= wanted
         self._unreached -= wanted
+        self._queued_us = dict.fromkeys(wanted, now_us)
         mine = shards_of(lookup, self._node)
         # Block references come first, so that their blocks are fetched beside the other rows.
         groups = ((TableGroup.CATALOG, TableGroup.DATA), (TableGroup.METADATA,))
@@ -367,8 +378,9 @@ class AntiEntropyWorker:
         share = int.from_bytes(self._entropy.token(2), "big") / 0xFFFF
         self._round_us = self._now_us() + int(ROUND_SECONDS * (0.8 + 0.4 * share) * 1_000_000)
 
-    async def _sync(self, peer: NodeId, shards: list[Shard]) -> None:
-        number, begun = self._layout.lookup.ack_floor, self._recovering.round
+    async def _sync(self, peer: NodeId, shards: list[Shard]) -> bool:
+        """Exchange the shards' rows. Return whether the peer had lost none, and showed them all."""
+        number, begun, is_whole = self._layout.lookup.ack_floor, self._recovering.round, True
         for _ in range(PASSES):
             found = await self._exchange.compare(peer, shards, self._recovering.is_stale)
             await self._reset_stale_shards(peer, found, shards, begun)
@@ -390,6 +402,7 @@ class AntiEntropyWorker:
                     self._exchange.sync_shard(peer, shard, theirs) for shard, theirs in some
                 )
             same = [shard for shard in shown if shard not in found.unknown]
+            is_whole &= len(same) == len(shards) and not found.recovering
             self._compared.update(same)
             for shard in same:
                 self._pushes.pushed(number, shard, peer)
@@ -400,6 +413,7 @@ class AntiEntropyWorker:
         if found.unknown:
             self._wanted.add(peer)
             self._unreached.add(peer)
+        return is_whole
 
     def _is_left_to_peer(self, shard: Shard, found: Comparison) -> bool:
         """Return whether the peer is recovering a shard, and nothing here waits for its exchange.
