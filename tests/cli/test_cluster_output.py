@@ -76,7 +76,7 @@ def test_status_of_nodes_without_roles_and_without_life(quiet: FakeNode, cli: Cl
         dddddddddddddddd  localhost  []    local  9.3 GiB              2 hours ago
         eeeeeeeeeeeeeeee  localhost               draining metadata..  never seen
 
-        A layout change is waiting for nodes that are down. Switch them on again.
+        A layout change is waiting for nodes that are down. It goes on if they connect.
         If they are permanently gone, `garage-lite layout history` shows how to continue.
 
         ==== STAGED ROLE CHANGES ====
@@ -295,7 +295,7 @@ def test_layout_history(node: FakeNode, cli: Cli) -> None:
         Waiting for these nodes to sync their data to version #2: 915ea2a3ce71ff09, b90a0fe8e46f883c (not connected)
 
         The change is waiting for nodes that are down: b90a0fe8e46f883c
-        Switch them on again, and it will continue automatically.
+        It continues by itself if they connect again.
         They may have the only copy of some writes. If they are permanently gone, accept that loss:
         `garage-lite layout skip-dead-nodes --version 2 --allow-missing-data`
         """)  # noqa: E501 - as wide as it is
@@ -311,7 +311,10 @@ def test_layout_history(node: FakeNode, cli: Cli) -> None:
     assert "still have a role in version #2: b90a0fe8e46f883c" in out and "skip-dead" not in out
     node.answers["GetClusterStatus"] = {"nodes": [up(ONE), up(TWO)]}
     _, out, _ = cli("layout", "history")
-    assert out.endswith("All nodes are up. The change finishes by itself.\n")
+    assert out.endswith(
+        "All nodes that have a role are up. The change finishes by itself, unless"
+        " `garage-lite troubles` names an obstacle.\n"
+    )
     assert "skip-dead" not in out
 
 
@@ -330,7 +333,7 @@ def test_skip_dead_nodes(node: FakeNode, cli: Cli) -> None:
     assert code == 1 and err.startswith("Error: Nothing was done") and "--allow" not in err
     assert node.last("ClusterLayoutSkipDeadNodes") == {"version": 3, "allowMissingData": False}
     code, _, err = cli("layout", "skip-dead-nodes", "--version", "3", "--allow-missing-data")
-    assert code == 1 and err.startswith("Error: Nothing was done") and "All nodes are up" in err
+    assert code == 1 and err.startswith("Error: Nothing was done") and "a role are up" in err
     node.answers["GetClusterStatus"]["nodes"][1].update(isUp=False, layoutWaitsFor="givingUp")
     code, out, _ = cli("layout", "skip-dead-nodes", "--version", "3", "--allow-missing-data")
     assert code == 0 and "as soon as the running nodes have synced theirs: b90a0fe8e46f883c" in out

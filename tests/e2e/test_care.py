@@ -280,7 +280,9 @@ def test_no_copies_are_promised_that_are_still_being_made(
 def test_a_risky_removal_says_so(page: Page, node: ConsoleNode, client: Client) -> None:
     found = client.ask("GET", "/v2/PreviewLostNodeRemoval")
     found["nodes"] = [{"id": "ab" * 32, "name": "<b>attic"}, {"id": "cd" * 32, "name": "office"}]
-    found |= {"incomplete": [{"id": "ef" * 32, "name": "home"}], "copies": 3}
+    reasons = {"home": "copying", "shed": "full"}
+    found["incomplete"] = [{"id": n, "name": n, "reason": why} for n, why in reasons.items()]
+    found["copies"] = 3
     page.route("**/v2/PreviewLostNodeRemoval", lambda route: route.fulfill(json=found))
     for verdict, title, buttons in (
         ("recent_writes", "The latest changes may be lost", 1),
@@ -292,4 +294,6 @@ def test_a_risky_removal_says_so(page: Page, node: ConsoleNode, client: Client) 
         expect(page.get_by_role("heading", name=title)).to_be_visible(timeout=30_000)
         button = page.get_by_role("button", name="Go on without <b>attic, office")
         expect(button).to_have_count(buttons)
+        expect(page.get_by_text("shed is full")).to_have_count(int(verdict == "unsure"))
+        expect(page.get_by_text("This page updates")).to_have_count(0)
         look(page, f"gone-{verdict}")

@@ -27,7 +27,7 @@ def offered(node):
     """Return the arguments of the skip command that `layout history` offers, if any."""
     shown = node.cli("layout", "history")
     line = re.search(r"`garage-lite (layout skip-dead-nodes [^`]*)`", shown)
-    assert line is None or "Switch them on again" in shown[: line.start()]
+    assert line is None or "if they connect again" in shown[: line.start()]
     return line and line[1].split()
 
 

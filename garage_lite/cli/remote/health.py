@@ -126,6 +126,9 @@ def _with_objects(event: ClusterEvent) -> str:
 def _description(problem: ClusterTrouble) -> list[str]:
     """Return the problem's sentence and, for a loss, what it means for which objects."""
     lines = [_sentence(problem)]
+    if "awayDays" in problem["detail"]:
+        lines.append(printable(translate(LANGUAGE, "offline.long", **problem["detail"])))
+        lines.append(translate(LANGUAGE, "offline.long_remedy"))
     if "objects" in problem["detail"]:
         lines.append(translate(LANGUAGE, f"alert.{problem['kind']}.safe"))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])

@@ -234,19 +234,19 @@ def _advice(status: GetClusterStatusResponse, version: int) -> str:
     """Return what the operator can do about the nodes that are down and block the layout change."""
     blocking = [node for node in status["nodes"] if node.get("layoutWaitsFor")]
     if not blocking:
-        if all(
-            node["isUp"] or not (node.get("role") or node.get("draining"))
-            for node in status["nodes"]
-        ):
-            return "All nodes are up. The change finishes by itself."
-        return "There is no node to skip. Switch on the nodes that are not connected, if you can."
+        if any(node.get("role") and not node["isUp"] for node in status["nodes"]):
+            return "There is no node to skip. Switch on the nodes that have a role, if you can."
+        return (
+            "All nodes that have a role are up. The change finishes by itself, unless"
+            " `garage-lite troubles` names an obstacle."
+        )
     reasons = {node["layoutWaitsFor"] for node in blocking}
     if reasons == {"givingUp"}:
         return _giving_up(blocking)
     command = f"garage-lite layout skip-dead-nodes --version {version}"
     lines = [
         f"The change is waiting for nodes that are down: {_ids(blocking)}",
-        "Switch them on again, and it will continue automatically.",
+        "It continues by itself if they connect again.",
     ]
     if "ack" in reasons:
         lines.append(f"If they are permanently gone, continue without them: `{command}`")

@@ -65,7 +65,7 @@ async def status(context: Context, api: Api) -> None:
         if any(node.get("layoutWaitsFor") not in (None, "givingUp") for node in down):
             print(
                 "\n"
-                "A layout change is waiting for nodes that are down. Switch them on again.\n"
+                "A layout change is waiting for nodes that are down. It goes on if they connect.\n"
                 "If they are permanently gone, `garage-lite layout history` shows how to continue."
             )
     for line in _warnings(cluster["nodes"]):

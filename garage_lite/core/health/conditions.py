@@ -26,6 +26,8 @@ from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind
 
 AWAY_SECONDS: Final = 300
 """Time after which a node counts as down. A node or a router restarts faster than this."""
+LONG_ABSENCE_DAYS: Final = 7
+"""After this long, the owner is also told what the absence costs, and how to end it."""
 LOW_PERCENT: Final = 10
 FULL_PERCENT: Final = 5
 """Percentage of free space at which a disk is about to stop accepting data."""
@@ -254,6 +256,12 @@ class HealthCondition:
         return bool(self.detail.get(REFUSES_WRITES, is_full or self.kind in FAILS_WRITES))
 
     @property
+    def is_full(self) -> bool:
+        """Whether the node refuses writes for lack of space."""
+        kinds = ConditionKind.DISK_FULL, ConditionKind.LIMIT_REACHED, ConditionKind.NO_INODES
+        return self.kind in kinds and self.fails_writes
+
+    @property
     def is_metadata_fault(self) -> bool:
         """Whether the metadata, or the disk that holds it, is out of order."""
         is_disk_fault = self.kind in (ConditionKind.DISK_FAILED, ConditionKind.DISK_READ_ONLY)
@@ -303,6 +311,11 @@ class NodeObservation:
     clock."""
     is_cut_off: bool = False
     """Whether it was reached only through nodes that are down."""
+    silent_seconds: float = 0
+    """Wall clock time since its last message to this run of the node, or 0 if there was none."""
+    is_removed: bool = False
+    """Whether it belongs only to layout versions that are being replaced."""
+    is_gateway: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -405,10 +418,21 @@ class Observations:
 
     def with_start(self, condition: HealthCondition, now_ms: int) -> HealthCondition:
         """Add the time of the last contact to an outage, which is reported only later."""
-        away = next((seen.away_seconds for seen in self.nodes if seen.id == condition.node), None)
-        if condition.kind is not ConditionKind.NODE_OFF or away is None:
+        seen = next((seen for seen in self.nodes if seen.id == condition.node), None)
+        away = seen and max(seen.away_seconds or 0, seen.silent_seconds)
+        if condition.kind is not ConditionKind.NODE_OFF or not away:
             return condition
         return replace(condition, detail=condition.detail | {"since": now_ms - int(away * 1000)})
+
+    def with_long_absence(self, condition: HealthCondition, lasted_ms: int) -> HealthCondition:
+        """Add the days of a storage node's long outage. A node that reaches few others may itself
+        be away, and must not advise their removal."""
+        days, up = lasted_ms // 86_400_000, sum(seen.is_up for seen in self.nodes)
+        stores = any(seen.id == condition.node and not seen.is_gateway for seen in self.nodes)
+        is_long = condition.kind is ConditionKind.NODE_OFF and stores and days >= LONG_ABSENCE_DAYS
+        if not is_long or 2 * up < len(self.nodes) or MAY_BE_ON in condition.detail:
+            return condition
+        return replace(condition, detail=condition.detail | {"awayDays": days})
 
     @property
     def reported_by_peers(self) -> Collection[ConditionKind]:
@@ -450,7 +474,8 @@ def _peer_conditions(
         off = HealthCondition(ConditionKind.NODE_OFF, seen.id, {"name": observed.name_of(seen.id)})
         # An active condition lasts until the node responds, even if the reporter restarts or
         # changes.
-        if not seen.is_up and (away >= observed.down_after_seconds or off.key in open_keys):
+        is_due = max(away, seen.silent_seconds) >= observed.down_after_seconds
+        if not (seen.is_up or seen.is_removed) and (is_due or off.key in open_keys):
             yield replace(off, detail=off.detail | {MAY_BE_ON: True}) if seen.is_cut_off else off
         if seen.is_up and seen.clock_ahead_seconds is not None:
             detail = {"name": observed.name_of(seen.id), "seconds": round(seen.clock_ahead_seconds)}
@@ -519,7 +544,7 @@ def _local_conditions(
         ConditionKind.BLOCKS_MISSING, me, {**name, "count": observed.missing_blocks}
     )
     # A node that is down may have the blocks, so report only that node while it is down.
-    all_up = all(seen.is_up for seen in observed.nodes)
+    all_up = all(seen.is_up or seen.is_removed for seen in observed.nodes)
     if observed.missing_blocks and (all_up or missing.key in open_keys):
         yield missing
 

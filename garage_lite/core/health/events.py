@@ -228,7 +228,7 @@ def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:
 def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition:
     """Mark a removed node, disk or backup schedule, so that it is not said to work again."""
     if condition.kind is ConditionKind.NODE_OFF:
-        is_back = any(node.id == condition.node for node in seen.nodes)
+        is_back = any(node.id == condition.node and node.is_up for node in seen.nodes)
         return replace(condition, detail={**condition.detail, IS_BACK: is_back})
     if condition.kind in DISK_KINDS and "disk" in condition.detail:
         used = {disk.id for disk in seen.disks if disk.health.state is not DiskState.EMPTIED}

@@ -35,7 +35,7 @@ class NoticeKind(Enum):
 class Notice(NamedTuple):
     kind: NoticeKind
     names: tuple[str, ...] = ()
-    """Display names of the nodes that it is about."""
+    """Display names of the nodes that it is about. For REBALANCING, those that can't store data."""
     megabytes: int = 0
     """For FORWARDING, what they have yet to receive, rounded up."""
 
@@ -48,6 +48,8 @@ class NodeProgress:
     is_up: bool = True
     is_cut_off: bool = False
     """It is not up, but may well be running, because the nodes that relayed for it are down."""
+    is_removed: bool = False
+    """It has no role in the newest layout version."""
     is_joining: bool = False
     """It stores data in the newest layout version, but not in the oldest active one."""
     is_retiring: bool = False
@@ -65,6 +67,8 @@ class NodeProgress:
     is_emptying_disk: bool = False
     refuses_blocks: bool = False
     """No disk takes its blocks, or it is at its storage limit, so it fetches none."""
+    refuses_rows: bool = False
+    """It is full, or its metadata can't be written, so a layout change may wait for it."""
     lacks_disk: bool = False
     """A disk is missing or not responding. That is a condition, and its check waits for it."""
 
@@ -74,6 +78,9 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
     if not has_layout:
         return [Notice(NoticeKind.NO_LAYOUT)]
     about = [(kind, node.name) for node in nodes for kind in _kinds(node)]
+    if is_changing:
+        blocking = (node for node in nodes if node.is_up and node.refuses_rows)
+        about += [(NoticeKind.REBALANCING, node.name) for node in blocking]
     kinds = {kind for kind, _ in about}
     if is_changing and kinds.isdisjoint({NoticeKind.JOINING, NoticeKind.RETIRING}):
         kinds.add(NoticeKind.REBALANCING)
@@ -87,7 +94,8 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
 
 def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
     if not node.is_up:
-        yield NoticeKind.CUT_OFF if node.is_cut_off else NoticeKind.OFFLINE
+        if not node.is_removed:
+            yield NoticeKind.CUT_OFF if node.is_cut_off else NoticeKind.OFFLINE
         return
     if node.is_silent:
         yield NoticeKind.NO_REPORT

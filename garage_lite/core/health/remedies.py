@@ -360,10 +360,11 @@ def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
     Skipping a dead node ends the change only if the node has no role in the newest layout. Giving
     up its data is offered only if skipping it was not enough.
     """
-    yield RemedyAction("switch_on")
+    removal = tuple(_removal(node, situation))
+    if removal:
+        yield RemedyAction("switch_on")
     if situation.cut_off:
         return
-    removal = tuple(_removal(node, situation))
     yield from removal
     allow = node in situation.to_give_up
     if not removal and (allow or node in situation.to_skip):

@@ -76,7 +76,7 @@ class Workers:
         self.store = store
         self.marks = marks
         self._layout = layout
-        self._recovering = sync.recovering
+        self._recovering, self.peers = sync.recovering, sync.peers
         self.runner = WorkerRunner(store.clock, sync.cluster.clock_is_sane)
         self.variables = LiveVariables(state)
         self.resync = ResyncQueue(
@@ -126,7 +126,7 @@ class Workers:
             partial(self.check_presence, thorough=True),
         )
         self.runner.add(self.losses)
-        self.copy_check = CopyCheck(sync, state, self._lacks_blocks)
+        self.copy_check = CopyCheck(sync, state, self.sync.merged_us, self._lacks_blocks)
 
     def _add_table_workers(
         self,
@@ -194,7 +194,7 @@ class Workers:
         from garage_lite.core.workers.block.emptying.service import EmptyingJobs
 
         def are_peers_up() -> bool:
-            others = set(self._layout.lookup.nodes) - {self._cluster.node}
+            others = self._layout.history.current.roles.keys() - {self._cluster.node}
             return all(map(self._cluster.is_up, others))
 
         def backup_may_heal() -> bool:
@@ -268,6 +268,10 @@ class Workers:
         """Return whether rows may be missing on this node, so that some reads are left to other
         nodes."""
         return bool(self._recovering.remaining())
+
+    def awaits_absent_nodes(self) -> bool:
+        """Return whether this node's recovery can't end with the connected nodes."""
+        return bool(self._recovering.awaited())
 
     def is_catching_up(self) -> bool:
         """Return whether this node is still receiving rows or blocks that it should store.

@@ -107,7 +107,7 @@ def test_a_gateway_may_always_go() -> None:
 def test_switching_on_comes_first_and_data_is_given_up_only_if_needed(obstacle, name, allow):
     stuck = replace(SITUATION, roles=ROLES[:2], change_running=True, **{obstacle: ["c"]})
     offered = actions(ConditionKind.LAYOUT_STUCK, stuck)
-    assert list(offered) == ["switch_on", name]
+    assert list(offered) == [name], "a removed node is not to be switched on"
     assert offered[name].calls[0].parameters == {"version": 4, "allowMissingData": allow}
 
 

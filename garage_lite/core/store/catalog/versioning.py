@@ -152,8 +152,8 @@ def _names(failures: Failures) -> str:
 def _lock_refusal(outcome: str, failures: Failures) -> Unavailable:
     return Unavailable(
         f"{outcome}: an interrupted deletion on {_names(failures)} could still remove a locked"
-        " version. Switch the node on or let it catch up, or remove it from the layout if it is"
-        " gone for good. Then enable Object Lock again."
+        " version. That node must connect and catch up, or its removal from the layout must be"
+        " complete. Then enable Object Lock again."
     )
 
 
@@ -161,6 +161,6 @@ def _refusal(outcome: str, failures: Failures) -> Unavailable:
     nodes = _names(failures)
     return Unavailable(
         f"{outcome}: an interrupted write on {nodes} could still replace an existing object."
-        " Switch the node on or let it catch up, or remove it from the layout if it is gone for"
-        " good. Then enable versioning again."
+        " That node must connect and catch up, or its removal from the layout must be complete."
+        " Then enable versioning again."
     )

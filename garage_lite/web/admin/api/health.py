@@ -35,6 +35,8 @@ class ConditionDetail(TypedDict, total=False):
     """Time of a one-time event, such as a recovery, in Unix milliseconds"""
     mayBeOn: bool
     """Whether an offline node was reached only through nodes that are offline"""
+    awayDays: Count
+    """For how many days a node has been offline, if that is a week or more"""
     keptBytes: Count
     """Size of the blocks that accepting the loss releases"""
     keepsBlocks: bool
@@ -183,7 +185,7 @@ class ClusterNotice(TypedDict):
     """`no_layout`, `offline`, `no_report`, `alarm`, `recovering`, `joining`, `retiring`,
     `rebalancing`, `copying_paused`, `copying`, `forwarding`, `checking` or `compaction_stopped`"""
     names: list[str]
-    """Names of the nodes concerned"""
+    """Names of the nodes concerned. For `rebalancing`, those that can't store data"""
     megabytes: NotRequired[int]
     """For `forwarding`, what these nodes have yet to receive, rounded up"""
     mayBeOn: NotRequired[bool]
@@ -235,6 +237,17 @@ class NamedNode(TypedDict):
     """Its tag or host name."""
 
 
+IncompleteReason = Literal["copying", "full", "needs_lost", "faulty"]
+"""Garage Lite: why a node may lack data. `needs_lost` is a recovery that needs offline nodes."""
+
+
+class IncompleteNode(NamedNode):
+    """Garage Lite: a running node that may lack data."""
+
+    reason: NotRequired[IncompleteReason]
+    """Only `copying` ends by itself, and it may wait for a node that has another reason."""
+
+
 class PreviewLostNodeRemovalResponse(TypedDict):
     """Garage Lite: what remains without the offline nodes."""
 
@@ -245,7 +258,7 @@ class PreviewLostNodeRemovalResponse(TypedDict):
     mayBeOn: NotRequired[list[NamedNode]]
     """Those that were reached only through offline nodes. Ask their owners before you remove them,
     because removing a running node splits the cluster."""
-    incomplete: list[NamedNode]
+    incomplete: list[IncompleteNode]
     """The running nodes that may lack data."""
     replacements: list[NamedNode]
     """The connected nodes without a role."""
@@ -290,6 +303,8 @@ class LocalGetNodeHealthResponse(TypedDict):
     """Length of the resync queue"""
     comparing: bool
     """Whether it has yet to compare some of its metadata with another node"""
+    awaitsAbsentNodes: NotRequired[bool]
+    """Whether it is recovering its metadata, and needs nodes that are offline for that"""
     alarms: list[str]
     """Problems with its clock, identity or layout"""
     forwardBacklogBytes: NotRequired[int]

@@ -89,8 +89,8 @@ def objects_text(detail: ConditionDetail, language: str) -> str:
 
 def notice_text(kind: str, names: Sequence[str], language: str = "en", megabytes: int = 0) -> str:
     """Describe a notice (core/health/notices.py)."""
-    listed = ", ".join(names)
-    return translate(language, f"notice.{kind}", n=len(names), names=listed, megabytes=megabytes)
+    listed, topic = ", ".join(names), "blocked" if kind == "rebalancing" and names else kind
+    return translate(language, f"notice.{topic}", n=len(names), names=listed, megabytes=megabytes)
 
 
 def sample_message(language: str, cluster: str, node: str, name: str = "") -> AlertMessage:

@@ -126,7 +126,7 @@ async def list_problems(context: AdminContext, request: None) -> ListClusterTrou
         node
         for node, report in state.reports.items()
         if report.get("fetching") or report.get("comparing")
-    }
+    }.union(state.silent)
     fetching = {node for node, report in state.reports.items() if report.get("fetching")}
     following = {node for node, report in state.reports.items() if backlog_bytes(report)}
     conditions = [problem for problem, _ in state.problems]

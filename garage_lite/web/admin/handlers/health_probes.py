@@ -65,6 +65,9 @@ def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:
             peers[node].seen_seconds_ago if node in peers else None,
             _clock_ahead(peers.get(node)),
             node in cut_off,
+            context.workers.peers.silent_ms(node) / 1000,
+            node not in history.current.roles,
+            node not in history.storage_nodes(),
         )
         for node in sorted({*history.nodes(), context.facts.node})
     )

@@ -58,6 +58,8 @@ class ClusterState(NamedTuple):
     reports: Mapping[str, LocalGetNodeHealthResponse]
     """The response of each node that reported, by hex id. A peer may run another release, so
     readers do not rely on a field being present."""
+    silent: Collection[str]
+    """The connected nodes that did not report in time."""
 
 
 @reads(ops.GetNodeHealth, refresh=False, peer_seconds=REPORT_SECONDS)
@@ -78,6 +80,7 @@ def _report(
         ],
         "checking": seen.is_checking,
         "comparing": context.workers.sync.has_uncompared_shards(),
+        "awaitsAbsentNodes": context.workers.awaits_absent_nodes(),
         "fetching": seen.is_fetching,
         "forwardBacklogBytes": sum(context.workers.resync.forwarded.values()),
         "gaining": context.workers.block_moves.has_unchecked_partitions(),
@@ -146,9 +149,10 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
             present.setdefault(key, _as_of_now(context, about))
     now_ms = context.clock.now_ms()
     problems = [
-        (condition, _since_ms(seen.with_start(condition, now_ms), opened.get(key), now_ms))
+        (seen.with_long_absence(condition, now_ms - since_ms), since_ms)
         for key, condition in sorted(present.items())
         if condition.kind not in MOMENTARY
+        for since_ms in [_since_ms(seen.with_start(condition, now_ms), opened.get(key), now_ms)]
     ]
     cut_off = {node.id for node in seen.nodes if node.is_cut_off}
     progress = [
@@ -158,7 +162,7 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     ]
     is_changing = len(context.layout.history.active) > 1
     pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
-    return ClusterState(problems, pending, reports)
+    return ClusterState(problems, pending, reports, silent)
 
 
 def _is_object(response: object) -> bool:
@@ -210,6 +214,7 @@ def _progress(
         display_name(context, node) or node.hex()[:16],
         is_up=node in context.up,
         is_cut_off=node.hex() in cut_off,
+        is_removed=node not in history.current.roles,
         is_joining=stores and not all(stored),
         is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),
@@ -221,5 +226,6 @@ def _progress(
         has_stopped_compacting=bool(report and report.get("compactionError")),
         is_emptying_disk=bool(report and report.get("emptying")),
         refuses_blocks=any(each.kind in _STORAGE_KINDS and each.fails_writes for each in own),
+        refuses_rows=stores and any(each.is_full or each.is_metadata_fault for each in own),
         lacks_disk=any(each.kind in DISK_KINDS and each.loses_copies for each in own),
     )

@@ -26,6 +26,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
+        IncompleteReason,
         NamedNode,
         PreviewLostNodeRemovalResponse,
         RemoveLostNodesRequest,
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 
 class _Assessment(NamedTuple):
     lost: set[NodeId]
-    incomplete: set[NodeId]
+    incomplete: dict[NodeId, IncompleteReason]
     verdict: Verdict
 
 
@@ -65,7 +66,17 @@ async def _assess(context: AdminContext) -> _Assessment:
     }
     history, lost = context.layout.history, _offline(context)
     incomplete = set(history.storage_nodes()) - lost - complete
-    return _Assessment(lost, incomplete, verdict(history, context.layout.mode, lost, incomplete))
+
+    def reason(node: str) -> IncompleteReason:
+        own = [problem for problem, _ in state.problems if problem.node == node]
+        if any(problem.is_full for problem in own):
+            return "full"
+        if node in state.reports and state.reports[node].get("awaitsAbsentNodes"):
+            return "needs_lost"
+        return "faulty" if node in damaged or any(each.is_fault for each in own) else "copying"
+
+    reasons = {node: reason(node.hex()) for node in sorted(incomplete)}
+    return _Assessment(lost, reasons, verdict(history, context.layout.mode, lost, incomplete))
 
 
 async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
@@ -78,17 +89,20 @@ async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
     else:
         after = copies if left >= max(current.copies, current.data_copies) else 0
 
+    def name(node: NodeId) -> str:
+        return display_name(context, node) or node.hex()[:8]
+
     def named(nodes: set[NodeId]) -> list[NamedNode]:
-        return [
-            {"id": node.hex(), "name": display_name(context, node) or node.hex()[:8]}
-            for node in sorted(nodes)
-        ]
+        return [{"id": node.hex(), "name": name(node)} for node in sorted(nodes)]
 
     return {
         "verdict": found.verdict.value,
         "nodes": named(found.lost),
         "mayBeOn": named(cut_off_nodes(context)),
-        "incomplete": named(found.incomplete),
+        "incomplete": [
+            {"id": node.hex(), "name": name(node), "reason": reason}
+            for node, reason in found.incomplete.items()
+        ],
         "replacements": named(_spares(context) if found.lost & current.roles.keys() else set()),
         "copies": copies,
         "copiesAfter": after,

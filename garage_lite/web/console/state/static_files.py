@@ -44,7 +44,7 @@ _BACKUP_SETTINGS: Final = """
 _SERVER_RENDERED: Final = """
     action.fewer_copies action.give_up_data action.new_address action.remove_node action.shut_out
     action.skip_dead action.switch_on alert.layout_stuck.safe alert.node_cut_off.safe
-    alert.node_off.safe refusal.last_copy refusal.too_few_nodes
+    alert.node_off.safe offline.long_remedy refusal.last_copy refusal.too_few_nodes
     claim.far claim.intro claim.no_code claim.password claim.taken claim.way claim.wrong
     cluster.backup cluster.continue cluster.new cluster.restore cluster.string connect.acls
     connect.domain connect.intro connect.password done.backup done.continued

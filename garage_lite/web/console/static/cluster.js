@@ -54,8 +54,8 @@ export function healthSummary(health, current, nodes) {
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
   const kinds = notices.map(({ kind }) => kind);
   const isDegraded = nodes.some(isMissed);
-  const text = notices.filter(({ kind }) => kind !== "rebalancing" || !kinds.includes("offline")).map(({ kind, names, megabytes, mayBeOn }) =>
-    t(mayBeOn ? "notice.cut_off" : kind === "offline" && !isDegraded ? "offline.removing" : `notice.${kind}`, { n: names.length, names: names.join(", "), megabytes })).join(" ");
+  const text = notices.filter(({ kind, names }) => kind !== "rebalancing" || names.length || !kinds.includes("offline")).map(({ kind, names, megabytes, mayBeOn }) =>
+    t(`notice.${mayBeOn ? "cut_off" : kind === "rebalancing" && names.length ? "blocked" : kind}`, { n: names.length, names: names.join(", "), megabytes })).join(" ");
   const summary = (kind, title, more = "") => ({ kind, title: t(title), text: `${text} ${more}`.trim() || t("health.look") });
   if (safety.readable && !safety.writable && !health.failsReads) return summary("bad", "health.read_only");
   if (health.status === "unavailable" || health.failsReads || !safety.readable) return summary("bad", "health.bad");

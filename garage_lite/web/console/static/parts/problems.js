@@ -45,6 +45,7 @@ export function Problems({ problems, notices, nodes, reload }) {
     ${missed.length > 0 && html`<article class="stack tight">
       ${missed.filter((node) => node.lastSeenSecsAgo !== null).map((node) => html`
         <p key=${node.id}>${t("offline.since", { name: nodeName(node), when: dateTime(Date.now() - node.lastSeenSecsAgo * 1000) })}</p>`)}
+      ${problems.filter(({ detail }) => detail.awayDays).map(({ node, detail }) => html`<p key=${node}>${t("offline.long", detail)}</p>`)}
       ${!isCutOff && html`<p>${t("offline.hint", { n: missed.length })}</p>`}
       <div><a class="button" href=${to("nodes", "gone")}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: missed.length })}</a></div></article>`}
     ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path} problem=${problem} reload=${reload} />`)}`;

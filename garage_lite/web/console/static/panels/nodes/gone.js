@@ -15,6 +15,8 @@ import { Invitations, ReachabilityDialog } from "./invitations.js";
 const TONES = { safe: "good", recent_writes: "warn", unsure: "warn", no_copy: "bad" };
 const named = (nodes) => ({ n: nodes.length, names: nodes.map(({ name }) => name).join(", ") });
 const explanation = ({ verdict, nodes, incomplete }) => t(`gone.${verdict}_text`, { ...named(nodes), others: named(incomplete).names });
+const obstacles = (nodes) => nodes.filter(({ reason }) => reason !== "copying");
+const Reasons = ({ nodes }) => nodes.map(({ id, name, reason }) => html`<p key=${id}>${t(`gone.why_${reason}`, { name })}</p>`);
 const label = (plan, by) => t(by ? "gone.replace" : "gone.without", { ...named(plan.nodes), by: by?.name });
 
 export function Gone() {
@@ -26,7 +28,7 @@ export function Gone() {
   const isCutOff = !done && shown?.mayBeOn.length > 0;
   return html`
     <header class="stack"><a href=${to("nodes")}>${t("shell.nodes")}</a><${Title}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: shown?.nodes.length || 1 })}<//></header>
-    <div class="stack narrow">${done ? html`<${Done} ...${done} isSettled=${!result.data.nodes.length} />`
+    <div class="stack narrow">${done ? html`<${Done} ...${done} now=${result.data} />`
       : html`<${QueryResult} result=${result}>${() => html`<${isCutOff ? Reconnect : Options} plan=${shown} reload=${result.reload} choose=${(by) => setChoice({ plan: shown, by })} />`}<//>`}</div>
     ${choice && html`<${Confirmation} ...${choice} close=${() => setChoice(null)} finish=${() => setDone(choice)} />`}`;
 }
@@ -54,7 +56,8 @@ function Options({ plan, choose }) {
   if (!nodes.length) return html`<${Notice} kind="good">${t("health.good_text")}<//>`;
   const button = (by, isFirst) => html`<div><button class="button ${verdict !== "safe" ? "danger" : isFirst ? "primary" : ""}" onClick=${() => choose(by)}>${label(plan, by)}</button></div>`;
   return html`
-    <${Health} kind=${TONES[verdict]} title=${t(`gone.${verdict}`)} text=${explanation(plan)} />
+    <${Health} kind=${TONES[verdict]} title=${t(`gone.${verdict}`)} text=${explanation(plan)}>
+      ${verdict === "unsure" && html`<${Reasons} nodes=${obstacles(plan.incomplete).length ? obstacles(plan.incomplete) : plan.incomplete} />`}<//>
     ${verdict !== "no_copy" && html`<section class="card stack"><p>${t("gone.only_if", named(nodes))}</p>
       ${replacements.map((by, at) => button(by, at === 0))}
       ${copiesAfter > 0 && html`<p>${t(copiesAfter < copies ? "gone.fewer" : "gone.same", { n: copiesAfter })}</p>${button(null, !replacements.length)}`}
@@ -78,8 +81,9 @@ function Confirmation({ plan, by, close, finish }) {
 }
 
 // A node that joins before the removal has ended would make the cluster wait for the lost ones again.
-const Done = ({ plan, by, isSettled }) => html`
-  <${Health} kind="good" title=${t("gone.done", named(plan.nodes))} text=${t("gone.done_text")} />
+const Done = ({ plan, by, now }) => html`
+  <${Health} kind="good" title=${t("gone.done", named(plan.nodes))} text=${t("gone.done_text")}>
+    <${Reasons} nodes=${obstacles(now.incomplete)} /><//>
   ${!by && plan.copiesAfter < plan.copies && html`<h2>${t("gone.add")}</h2>
-    ${isSettled ? html`<p>${t("gone.add_text")}</p><${Invitations} />` : html`<${Spinner} text=${t("gone.add_later")} />`}`}
+    ${!now.nodes.length ? html`<p>${t("gone.add_text")}</p><${Invitations} />` : html`<${Spinner} text=${t("gone.add_later")} />`}`}
   <p><a href=${to("overview")}>${t("do.open", { page: t("shell.overview") })}</a></p>`;
