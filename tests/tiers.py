@@ -49,6 +49,8 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_cluster.py",
         "tests/sim/test_year.py",
         "tests/sim/test_folders.py",
+        "tests/sim/cases/test_absences.py",
+        "tests/sim/cases/test_missed_collections.py",
         "tests/sim/cases/test_catch_up.py",
         "tests/sim/cases/test_forwarding.py",
         "tests/sim/cases/test_healing.py",
@@ -193,6 +195,7 @@ _SELECTED_WORKLOADS: Final = (
     "forwarding, a replica dies",
     "power fails during shared puts",
     "ranges differ",
+    "a box is away",
 )
 
 _SELECTED_CELLS: Final = (
@@ -212,6 +215,8 @@ SELECTION: Final = (
     "tests/sim/cases/test_forwarding.py::test_the_last_copy_follows_a_restart[all-power cut]",
     "tests/sim/cases/test_shared_puts.py::test_every_kind_of_put_shares_the_first_message",
     "tests/sim/cases/test_losses.py",
+    "tests/sim/cases/test_missed_collections.py",
+    "tests/sim/cases/test_absences.py::test_a_full_box_is_named_as_the_obstacle_of_a_removal",
     "tests/sim/test_folders.py::test_a_resumed_job_copies_no_file_twice[plain-family-move]",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
     "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
@@ -276,6 +281,7 @@ SELECTION: Final = (
 LEFT_OUT: Final = (
     r"tests/release/test_(rolling_upgrade|update_trial)\.py::.*\[ee5fa55e\]",
     r"tests/release/test_recovery_guide\.py::.*\[(ee5fa55e|cd694862)\]",
+    r"tests/release/test_stored_absence\.py::.*(before_the_others.*|-False\])",
     r"tests/release/test_stored_data\.py::test_cluster_node_is_restored.*\[ee5fa55e-.*\]",
 )
 """Patterns of the cases in SELECTION that CI has no time for. It runs the same tests with the first

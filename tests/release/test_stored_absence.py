@@ -44,3 +44,32 @@ def test_the_node_returns_with_the_release_after_the_others_were_updated(
     absence.until_served(*absence.intact)
     absence.start(absence.absent, tree=shared_tree(release, tmp_path_factory))
     check_return(absence)
+
+
+def test_the_node_was_updated_before_the_others(absence, release, tmp_path_factory):
+    absence.start(*absence.intact, tree=shared_tree(release, tmp_path_factory))
+    absence.start(absence.absent)
+    check_return(absence)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, tmp_path_factory):
+    """With one intact node dead, the release serves nothing, even after that node's removal."""
+    (survivor, dead), absent, cluster = absence.intact, absence.absent, absence.cluster
+    tree = shared_tree(release, tmp_path_factory)
+    for node in (survivor, absent):
+        node.configure(copies='"auto"')
+    absence.start(survivor, absent, tree=tree)
+    cluster.until(lambda: "offline for too long" in absent.log.read_text())
+    if is_removed:
+        verdict = survivor.asked("PreviewLostNodeRemoval")["verdict"]
+        survivor.asked("RemoveLostNodes", {"nodes": [dead.id()], "verdict": verdict})
+    assert absence.call(survivor, "GET", "kept/00").status == 503
+    for node in (survivor, absent):
+        node.stop()
+        absence.start(node)
+    absence.until_served(survivor, absent)
+    if is_removed:
+        cluster.until(lambda: survivor.asked("GetClusterHealth")["status"] == "healthy")
+        assert not survivor.asked("ListClusterTroubles")["troubles"]
+        absence.until_served(survivor, absent)

@@ -44,6 +44,7 @@ from garage_lite.core.table.read_merge import ReadResponse
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
+from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.sim.mutants.forwarding import FORWARDING
 from tests.sim.mutants.object_lock import OBJECT_LOCK
 from tests.sim.mutants.one_block import ONE_BLOCK
@@ -421,6 +422,10 @@ def _nothing_to_push(original: Any) -> Any:
     return compare
 
 
+def _only_connected(original: Any) -> Any:
+    return lambda self, key: tuple(filter(self._is_up, original(self, key)))
+
+
 def _never(self: RecoveryTracker, *_: object) -> bool:
     return False
 
@@ -595,6 +600,11 @@ BLOCKS: Final = (
         "tombstones are forgotten at once",
         ("an old write comes back", *MANY),
         named("garage_lite.core.table.write_batch.TOMBSTONE_DELAY_MS", 0),
+    ),
+    Mutant(
+        "tombstones are collected without a replica",
+        ("a box is away",),
+        around(TombstoneGcWorker, "_owners", _only_connected),
     ),
 )
 

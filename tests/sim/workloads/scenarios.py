@@ -14,6 +14,7 @@ from tests.sim.harness.history import Kind, Outcome
 from tests.sim.harness.simulation import Run, Workload
 from tests.sim.workloads import (
     aborts,
+    absences,
     batches,
     completions,
     directed,
@@ -122,6 +123,7 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a survivor is slow": Workload(
         layout_changes.a_survivor_is_slow, (linearizable,), (), look, (3,), spare=3, seeds=3
     ),
+    "a box is away": Workload(absences.a_box_is_away, (), (), nodes=(3, 3, 4), spare=1, seeds=60),
     "an upload is refused": Workload(
         layout_changes.an_upload_is_refused, (), (), nodes=(3,), spare=4, seeds=2
     ),
