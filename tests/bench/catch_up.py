@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -62,7 +63,9 @@ def until_quiet(cluster: ProcessCluster) -> int:
             return sent
 
 
-def prepare(cluster: ProcessCluster, objects: int) -> None:
+def prepare(
+    cluster: ProcessCluster, objects: int, name: Callable[[int], bytes] = scattered
+) -> None:
     cluster.start()
     make_bucket(cluster)
     found = cluster.nodes[0].asked(f"GetBucketInfo?globalAlias={BUCKET}")
@@ -71,7 +74,7 @@ def prepare(cluster: ProcessCluster, objects: int) -> None:
         node.stop()
     stores = [str(node.directory / "meta" / "metalog") for node in cluster.nodes]
     with ThreadPoolExecutor(len(stores)) as pool:
-        list(pool.map(lambda store: apart(fill, store, bucket, objects, scattered), stores))
+        list(pool.map(lambda store: apart(fill, store, bucket, objects, name), stores))
     start_together(cluster.nodes)
     cluster.until_connected()
     cluster.settle(SECONDS_MAX)
