@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Iterator
+from datetime import datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
@@ -243,8 +244,15 @@ def test_it_says_how_long_data_will_be_on_the_move(
     page.route("**/v2/GetClusterLayoutHistory", lambda route: route.fulfill(json=moves))
     page.goto(f"{node.url}/#/nodes")
     moving = page.get_by_role("status").filter(has_text="Moving data between the nodes")
-    expect(moving).to_contain_text("About 2 hours left.")
-    expect(page.get_by_text("Online, syncing: 2 hours left")).to_be_visible()
+    expect(moving).to_contain_text("About 2 hours left. Expected end: ")
+    # The blocks of a first copy follow for weeks after the layout change has ended.
+    here["resyncSecsLeft"], moves["updateTrackers"] = 19 * 86400, None
+    end = datetime.now() + timedelta(days=19)
+    page.goto(f"{node.url}/#/")
+    until = f"Online, syncing until about {end.day} {end:%b}"
+    expect(page.get_by_text(until)).to_be_visible()
+    page.goto(f"{node.url}/#/nodes")
+    expect(page.get_by_text(until)).to_be_visible()
 
 
 def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):

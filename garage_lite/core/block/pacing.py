@@ -225,3 +225,33 @@ class FetchWindow:
         self._round_trip_us = min(self._round_trip_us, round_trip_us)
         factor = min((self._round_trip_us + STEP_TARGET_US) / max(took_us, 1), 2.0)
         self.size = min(max(self.size + int(size * (factor - 1)), FETCH_BYTES_MIN), FETCH_BYTES_MAX)
+
+
+RATE_SPAN_US: Final = DAY_MINUTES * 60 * _SECOND_US
+"""The rate of a copy is averaged over about a day, because links and limits vary by the hour."""
+
+
+class CopyProgress:
+    """The bytes that a bulk fetch has fetched, and the time that it needs for the rest."""
+
+    def __init__(self, now_us: int) -> None:
+        self.fetched = 0
+        self._total = 0
+        self._recent, self._since_us = 0.0, now_us
+
+    def set_left(self, size: int) -> None:
+        self._total = self.fetched + size
+
+    def record(self, size: int, now_us: int) -> None:
+        self.fetched += size
+        self._recent += size
+        if now_us - self._since_us > RATE_SPAN_US:
+            self._recent *= RATE_SPAN_US / (now_us - self._since_us)
+            self._since_us = now_us - RATE_SPAN_US
+
+    def seconds_left(self, now_us: int) -> int | None:
+        """Return None if the rate or the size of the rest is unknown."""
+        left = self._total - self.fetched
+        if left <= 0 or not self._recent:
+            return None
+        return 1 + int(left * (now_us - self._since_us) / self._recent / _SECOND_US)

@@ -10,6 +10,7 @@ from garage_lite.core.block.pacing import (
     BURST_US,
     REST_US_MAX,
     BandwidthSchedule,
+    CopyProgress,
     RateWindow,
     TokenBucket,
     Tranquilizer,
@@ -82,3 +83,18 @@ def test_a_debt_is_paid_at_the_new_rate() -> None:
     assert bucket.wait_us(10_000, 0) == 10**6
     assert bucket.wait_us(0, 0) == 0
     assert bucket.wait_us(1, 0) == 0
+
+
+def test_the_end_of_a_copy_of_weeks_follows_the_rate_of_the_last_days() -> None:
+    hour_us, left = 3_600_000_000, 2 * 10**12
+    progress = CopyProgress(0)
+    progress.set_left(left)
+    assert progress.seconds_left(hour_us) is None
+    for hour in range(1, 14 * 24 + 1):
+        # Only the nights are used, and the link becomes twice as fast after ten days.
+        rate = 1_250_000 * (1 + (hour > 10 * 24))
+        size = 3600 * rate * (hour % 24 < 12)
+        progress.record(size, hour * hour_us)
+        left -= size
+        if hour in (24, 9 * 24, 14 * 24):
+            assert progress.seconds_left(hour * hour_us) == pytest.approx(2 * left / rate, rel=0.3)

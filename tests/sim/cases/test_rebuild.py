@@ -87,7 +87,7 @@ async def replace_node(cluster: Cluster) -> SimNode:
 
 
 def make_older(node: SimNode) -> None:
-    for endpoint in (bulk.LIST, bulk.READ):
+    for endpoint in (bulk.LIST, bulk.LIST_PART, bulk.READ):
         del node.running.cluster.endpoints.handlers[endpoint]
 
 

@@ -238,6 +238,10 @@ class SimPeers:
     def connected(self) -> Collection[NodeId]:
         return tuple(sorted(self.links))
 
+    def direct(self) -> Collection[NodeId]:
+        relayed = self.network.relayed
+        return [node for node in self.connected() if frozenset((self.node, node)) not in relayed]
+
     def on_connected(self, listener: ConnectListener) -> None:
         self.listeners.append(listener)
 
@@ -259,6 +263,8 @@ class SimNetwork:
     """The bytes per second that a node can send on all its links together."""
     downlinks: dict[NodeId, float] = field(default_factory=dict)
     """The bytes per second that a node can receive from each peer."""
+    relayed: set[frozenset[NodeId]] = field(default_factory=set)
+    """Pairs of nodes whose link is reported as relayed. It is still carried directly."""
     uplink_bytes: Counter[NodeId] = field(default_factory=Counter)
     """What each node has sent."""
     _uplink_free_at: dict[NodeId, float] = field(default_factory=dict)

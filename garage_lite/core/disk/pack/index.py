@@ -102,13 +102,12 @@ class PackIndex:
         for keys, values in self._replica.durable.scan(first, last):
             yield [decode_record(key, value) for key, value in zip(keys, values, strict=True)]
 
-    def records_after(self, cursor: bytes) -> Iterator[tuple[list[PackRecord], bytes]]:
-        """Yield the live records of all packs in order, in short lists, each with the cursor that
-        continues after it. The first cursor is empty."""
+    def records_after(self, cursor: bytes) -> Iterator[list[PackRecord]]:
+        """Yield the live records of all packs in order, in short lists. `cursor` is empty, or the
+        rest of the key of the record after which to continue."""
         table = local_row(Table.PACK_RECORD, b"")
         for keys, values in self._replica.durable.scan(table + cursor + b"\0", after_prefix(table)):
-            cursor = rest_of(keys[-1]) if keys else cursor
-            yield list(map(decode_record, keys, values)), cursor
+            yield list(map(decode_record, keys, values))
 
     def next_leaf(self, leaf: int) -> tuple[int, list[PackRecord]] | None:
         """Return the first value from `leaf` on of the first two bytes of a hash, and its blocks.

@@ -211,6 +211,9 @@ class Mesh:
     def connected(self) -> Collection[NodeId]:
         return self._links.connected()
 
+    def direct(self) -> Collection[NodeId]:
+        return self._links.direct()
+
     def round_trip(self, node: NodeId) -> float:
         best = self._links.best(node)
         if best is None:

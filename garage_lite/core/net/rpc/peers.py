@@ -104,6 +104,10 @@ class Peers(Protocol):
         """Return the other nodes that can currently be called."""
         ...
 
+    def direct(self) -> Collection[NodeId]:
+        """Return those of them that are connected without a relay."""
+        ...
+
     def round_trip(self, node: NodeId) -> float:
         """Return the typical duration of a small call in seconds (a median of pings), or infinity
         if unknown."""
@@ -131,6 +135,9 @@ class NoPeers:
         raise NotConnected(f"node {node.hex()[:16]} is not connected")
 
     def connected(self) -> Collection[NodeId]:
+        return ()
+
+    def direct(self) -> Collection[NodeId]:
         return ()
 
     def round_trip(self, node: NodeId) -> float:

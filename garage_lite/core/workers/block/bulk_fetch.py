@@ -5,6 +5,10 @@ link idle and makes the sender's disk seek. A bulk fetch instead lists each peer
 (core/cluster/block/bulk.py), and requests the blocks that are missing here in that order, several
 batches at a time. A batch is stored with one sync, and leaves the queue in the same WAL record.
 
+Nodes that copy from the same peer are given different parts of its listing. Each lists the others
+again and again for their parts, and returns to the parts that it has skipped only at the end. No
+node waits for another, and the peer sends a block twice only when it has sent all of them once.
+
 The queue waits meanwhile, and then fetches whatever is left for any reason. A bulk fetch therefore
 keeps no state across restarts, and gives up on a peer at the first error.
 """
@@ -14,15 +18,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import aclosing
 from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pacing import FETCH_BYTES_MAX, FetchWindow, Tranquilizer
+from garage_lite.core.block.pacing import FETCH_BYTES_MAX, CopyProgress, FetchWindow, Tranquilizer
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import Row, resync_rows
-from garage_lite.core.cluster.block.bulk import HEADER, LIST, READ, READ_BLOCKS_MAX
+from garage_lite.core.cluster.block.bulk import HEADER, LIST, LIST_PART, READ, READ_BLOCKS_MAX
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.block.service import STALL_BACKGROUND_SECONDS
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -32,9 +36,9 @@ from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
+from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel, in_background
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.wire.mux import WINDOW_BYTES
+from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -49,12 +53,21 @@ REQUESTS_MAX: Final = 16
 SAMPLE_BLOCKS: Final = 256
 LISTED_PER_MISSING_MAX: Final = 32
 """If fewer blocks are missing than one in this many, the listing costs more than it saves."""
+PART_WINDOWS: Final = 8
+"""The smallest part of a listing, in fetch windows. Each request for one idles the link briefly."""
+GROWTH_SHARE: Final = 16
+"""A part may be 1/GROWTH_SHARE of what was listed before it, and a peer is listed again once that
+share of its listing has been fetched from anywhere. This bounds what is sent twice at the end."""
 POLL_SECONDS: Final = 0.5
+ESTIMATE_SECONDS: Final = 60.0
 _LOOKUPS_PER_YIELD: Final = 32
+
+_Listed = list[tuple[BlockHash, int]]
+_Request = Callable[[list[BlockHash], int], Awaitable[None]]
 
 
 class BulkFetch:
-    """One pass over the packs of the peers."""
+    """One pass over the packs of the peers, and more over those that are done sooner."""
 
     def __init__(
         self,
@@ -77,6 +90,12 @@ class BulkFetch:
         """The blocks of the batches in progress, with the peers that they are requested from."""
         self._fetched = 0
         self._begun_us = self._store.clock.monotonic_us()
+        self._progress = CopyProgress(self._begun_us)
+        self._passed: set[NodeId] = set()
+        """The peers whose first pass is complete. Another peer's first pass takes over their
+        claims, so that it does not end before a slow one has sent them."""
+        self._list_again_at: dict[NodeId, float] = {}
+        """For each peer, the value of `_progress.fetched` at which it is listed again."""
 
     def job(self, missing: BlockHash) -> Job:
         """Return the job that makes the pass, if many blocks besides this one are missing."""
@@ -94,8 +113,20 @@ class BulkFetch:
         while self._awaits_references():  # noqa: ASYNC110 - no event tells of this
             await asyncio.sleep(POLL_SECONDS)
         self._begun_us = self._store.clock.monotonic_us()
-        peers = iter(self._sources())
-        await gather_or_cancel(self._fetch_from_each(peers) for _ in range(PEERS_AT_ONCE))
+        self._queue.bulk_progress = self._progress = CopyProgress(self._begun_us)
+        self._list_again_at = dict.fromkeys(self._sources(), math.inf)
+        peers = iter(list(self._list_again_at))
+        async with in_background(self._estimate()), in_background(self._fetch_again()):
+            await gather_or_cancel(self._fetch_from_each(peers) for _ in range(PEERS_AT_ONCE))
+
+    async def _estimate(self) -> None:
+        while True:
+            try:
+                if (left := await self._queue.missing_bytes()) is not None:
+                    self._progress.set_left(left)
+            except NodeError as error:
+                log.info("The size of the missing blocks is unknown: %s", error.message)
+            await asyncio.sleep(ESTIMATE_SECONDS)
 
     async def _finish(self, state: JobState, error: str | None) -> None:
         if error is not None:
@@ -139,14 +170,23 @@ class BulkFetch:
         for peer in peers:
             if self._queue.gate.reason is not None:
                 return
-            try:
-                await self._fetch_from(peer)
-            except NodeError as error:  # Older releases do not have the endpoints.
-                log.info("The bulk fetch from node %s ends: %s", peer.hex()[:16], error.message)
-            self._claimed = {block: by for block, by in self._claimed.items() if by != peer}
+            await self._fetch_from(peer)
+
+    async def _fetch_again(self) -> None:
+        """Fetch what other peers have received meanwhile, including peers that join only now.
+
+        A relayed link would use the uplink that this is meant to spare.
+        """
+        while True:
+            await asyncio.sleep(POLL_SECONDS)
+            for peer in self._cluster.peers.direct():
+                is_due = self._progress.fetched > self._list_again_at.get(peer, 0)
+                if is_due and peer in self._layout.lookup.nodes:
+                    await self._fetch_from(peer)
 
     async def _fetch_from(self, peer: NodeId) -> None:
-        window = FetchWindow()
+        """Make one pass over a peer's packs, which ends at the first error."""
+        window, again_at, listed_bytes = FetchWindow(), self._progress.fetched, 0
         running: dict[asyncio.Task[None], int] = {}
 
         async def wait_for_one() -> None:
@@ -155,38 +195,68 @@ class BulkFetch:
                 del running[task]
                 task.result()
 
+        async def request(blocks: list[BlockHash], size: int) -> None:
+            while sum(running.values()) >= window.size or len(running) >= REQUESTS_MAX:
+                await wait_for_one()
+            running[asyncio.create_task(self._transfer(peer, blocks, size, window))] = size
+
         try:
-            async for blocks, size in self._batches(peer, window):
-                while sum(running.values()) >= window.size or len(running) >= REQUESTS_MAX:
-                    await wait_for_one()
-                running[asyncio.create_task(self._transfer(peer, blocks, size, window))] = size
+            async with aclosing(self._listing(peer, window)) as pages:
+                async for listed in pages:
+                    listed_bytes += sum(size for _, size in listed)
+                    await self._claim(peer, listed, window, request)
             while running:
                 await wait_for_one()
+            self._passed.add(peer)
+        except NodeError as error:  # Older releases do not have the endpoints.
+            level = logging.INFO if listed_bytes else logging.DEBUG
+            log.log(level, "The bulk fetch from node %s ends: %s", peer.hex()[:16], error.message)
         finally:
             await cancel_and_wait(*running)
+        self._claimed = {block: by for block, by in self._claimed.items() if by != peer}
+        self._list_again_at[peer] = again_at + listed_bytes / GROWTH_SHARE
 
-    async def _batches(
-        self, peer: NodeId, window: FetchWindow
-    ) -> AsyncIterator[tuple[list[BlockHash], int]]:
-        """Claim the missing blocks that a peer has, and yield them in batches with their size."""
-        cursor: bytes | None = b""
+    async def _listing(self, peer: NodeId, window: FetchWindow) -> AsyncGenerator[_Listed, None]:
+        """Yield a peer's blocks. A first pass begins with the parts that no other node is given."""
+        cursor, rest = (None, b"") if peer in self._passed else (b"", None)
+        total = 0
         while cursor is not None:
-            reply = await self._cluster.call(peer, LIST, cursor, priority=BACKGROUND)
-            listed, cursor, *_ = reply.payload
-            batch: list[BlockHash] = []
-            total = 0
-            for number, (block, size) in enumerate(listed):
-                if not number % _LOOKUPS_PER_YIELD:
-                    await asyncio.sleep(0)
-                if batch and (total + size > window.batch_bytes or len(batch) == READ_BLOCKS_MAX):
-                    yield batch, total
-                    batch, total = [], 0
-                if block not in self._claimed and self._is_missing(block):
-                    self._claimed[block] = peer
-                    batch.append(block)
-                    total += size
-            if batch:
-                yield batch, total
+            wanted = [cursor, max(PART_WINDOWS * window.size, total // GROWTH_SHARE)]
+            try:
+                reply = await self._cluster.call(peer, LIST_PART, wanted, priority=BACKGROUND)
+            except PeerFailed:  # Releases up to 0.3.0 only list everything.
+                rest = b""
+                break
+            listed, after, has_skipped, *_ = reply.payload
+            if has_skipped and rest is None:
+                rest = cursor
+            cursor, total = after, total + sum(size for _, size in listed)
+            yield listed
+        while rest is not None:
+            reply = await self._cluster.call(peer, LIST, rest, priority=BACKGROUND)
+            listed, rest, *_ = reply.payload
+            yield listed
+
+    async def _claim(
+        self, peer: NodeId, listed: _Listed, window: FetchWindow, request: _Request
+    ) -> None:
+        """Claim the missing blocks of a listing, and request them in batches with their size."""
+        batch: list[BlockHash] = []
+        total = 0
+        for number, (block, size) in enumerate(listed):
+            if not number % _LOOKUPS_PER_YIELD:
+                await asyncio.sleep(0)
+            if batch and (total + size > window.batch_bytes or len(batch) == READ_BLOCKS_MAX):
+                await request(batch, total)
+                batch, total = [], 0
+            by = self._claimed.get(block)
+            is_free = by is None or (by in self._passed and peer not in self._passed)
+            if is_free and self._is_missing(block):
+                self._claimed[block] = peer
+                batch.append(block)
+                total += size
+        if batch:
+            await request(batch, total)
 
     async def _transfer(
         self, peer: NodeId, blocks: list[BlockHash], size: int, window: FetchWindow
@@ -209,11 +279,11 @@ class BulkFetch:
                     raise
                 self._queue.gate.note_stored()
                 self._fetched += len(received)
-                per_second = self._fetched * 1_000_000 / max(self._elapsed_us(), 1)
-                self._queue.count_bulk_fetch(len(received), per_second)
+                self._progress.record(size, clock.monotonic_us())
+                self._queue.count_bulk_fetch(len(received))
             del received
         for block in blocks:
-            del self._claimed[block]
+            self._claimed.pop(block, None)
         took_us = clock.monotonic_us() - arrived_us
         await asyncio.sleep(self._pace.rest_us(took_us, self._variables[RESYNC_TRANQUILITY]) / 1e6)
 

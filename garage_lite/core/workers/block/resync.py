@@ -20,7 +20,13 @@ from itertools import repeat
 from typing import Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.pacing import BatchSizer, Tranquilizer, TransferCost, busy_us
+from garage_lite.core.block.pacing import (
+    BatchSizer,
+    CopyProgress,
+    Tranquilizer,
+    TransferCost,
+    busy_us,
+)
 from garage_lite.core.block.refcount import references
 from garage_lite.core.block.resync import (
     RETRY_FIRST_US,
@@ -53,6 +59,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.objects import is_thumbnail
@@ -92,6 +99,7 @@ BULK_BLOCKS_MIN: Final = 256
 BULK_RETRY_US_MIN: Final = 30_000_000
 BULK_RETRY_SHARE: Final = 20
 """Bulk fetches that bring little may take 1/BULK_RETRY_SHARE of the time."""
+SIZE_SAMPLE_BLOCKS: Final = 512
 POLL_SECONDS: Final = 5.0
 RESCAN_US: Final = 60_000_000
 """Interval at which the queue is scanned again from its beginning."""
@@ -143,6 +151,7 @@ class ResyncQueue:
         """Up to LISTED_MAX needed blocks that no node had. `lost_blocks.py` removes them."""
         self.start_bulk_fetch: Callable[[BlockHash], None] | None = None
         """Starts a bulk fetch, given a missing block. The queue waits for `end_bulk_fetch`."""
+        self.bulk_progress: CopyProgress | None = None
         self.gate = FetchGate(store.files, store.clock)
         self.is_nowhere: Callable[[BlockHash, bool], Awaitable[bool]] | None = None
         """`BlockFetcher.is_nowhere`, with which a loss is noticed while fetches are paused."""
@@ -153,7 +162,7 @@ class ResyncQueue:
         self._pass_again_us = 0
         self._is_bulk_running = False
         self._bulk_retry_us = self._retry_us = 0
-        self._is_retry_wanted = False
+        self._is_retry_wanted = self._is_peer_back = False
         self._fetch = fetch
         self._offer = offer
         self._estimate = estimate
@@ -162,7 +171,7 @@ class ResyncQueue:
         self._ahead: deque[_Due] = deque()
         self._reading = asyncio.Lock()
         self._done = 0
-        """Number of blocks processed since the queue was last counted."""
+        """Number of blocks processed without a failure since the queue was last counted."""
         self._due = 0
         """Number of blocks that were due when the queue was last counted."""
         self._per_second = 0.0
@@ -179,7 +188,7 @@ class ResyncQueue:
 
     def retry_soon(self) -> None:
         """Have the failed blocks tried again without their backoff, because a peer is back."""
-        self._is_retry_wanted = True
+        self._is_retry_wanted = self._is_peer_back = True
         if self.persistent_errors:
             self.notify()
 
@@ -229,7 +238,7 @@ class ResyncQueue:
             async for _ in map_bounded(
                 self._resync_block, [(one.block, one.due_us, one.may_fetch) for one in taken]
             ):
-                self._done += 1
+                continue
         finally:
             took_us = clock.monotonic_us() - begun
             for one in taken:
@@ -243,20 +252,32 @@ class ResyncQueue:
         """Record that `count` blocks that are due now were queued, for `seconds_left`."""
         self._due += count
 
-    def count_bulk_fetch(self, count: int, per_second: float) -> None:
-        """Record that a bulk fetch has stored `count` more blocks, and its rate so far."""
+    def count_bulk_fetch(self, count: int) -> None:
+        """Record that a bulk fetch has stored `count` more blocks."""
         self.received += count
         self.is_fetching = True
-        self._done += count
-        self._due, self._per_second = self._done + self.length, per_second
+
+    async def missing_bytes(self) -> int | None:
+        """Estimate the bytes to fetch from the lowest hashes, which are a random sample. Return
+        None if the peers do not tell most sizes. Raises StorageFailed."""
+        sample: list[BlockHash] = []
+        for keys, _ in self.store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+            sample += map(block_of, keys[: SIZE_SAMPLE_BLOCKS - len(sample)])
+            if len(sample) == SIZE_SAMPLE_BLOCKS:
+                break
+            await asyncio.sleep(0)
+        costs = [one for one in await self._estimate(sample) if one.size < BLOCK_BYTES_MAX]
+        if 4 * len(costs) <= 3 * len(sample):
+            return None
+        return self.length * sum(one.size for one in costs if one.is_fetch) // len(costs)
 
     def end_bulk_fetch(self, fetched: int, took_us: int) -> None:
         """Continue with the blocks that a bulk fetch has left."""
-        self._is_bulk_running = False
+        self._is_bulk_running, self.bulk_progress = False, None
         if fetched < AHEAD_BLOCKS:
             wait_us = max(BULK_RETRY_US_MIN, BULK_RETRY_SHARE * took_us)
             self._bulk_retry_us = self.store.clock.monotonic_us() + wait_us
-        self._due = self._done  # unknown until the queue is counted again
+        self._per_second = 0.0  # unknown until the queue is counted again
         self.notify()
 
     def _begin_bulk_fetch(self) -> bool:
@@ -266,12 +287,12 @@ class ResyncQueue:
             self.start_bulk_fetch is None
             or 2 * len(missing) < len(self._ahead)
             or self.length < BULK_BLOCKS_MIN
-            or self.store.clock.monotonic_us() < self._bulk_retry_us
+            or (self.store.clock.monotonic_us() < self._bulk_retry_us and not self._is_peer_back)
         ):
             return False
         self._ahead.clear()
         self._scan_from = _QUEUE_START
-        self._is_bulk_running = True
+        self._is_bulk_running, self._is_peer_back = True, False
         self.start_bulk_fetch(min(missing))
         return True
 
@@ -288,6 +309,8 @@ class ResyncQueue:
     @property
     def seconds_left(self) -> int | None:
         """The time needed for the due blocks at the current rate, or None if unknown."""
+        if self.bulk_progress is not None:
+            return self.bulk_progress.seconds_left(self.store.clock.monotonic_us())
         left = min(self._due - self._done, self.length)
         return math.ceil(left / self._per_second) if self._per_second and left > 0 else None
 
@@ -546,6 +569,7 @@ class ResyncQueue:
             # If a later check was requested too, its entry is kept.
             rows = stale_rows(block, due_us) if later else self.store.dequeue_rows(block, due_us)
         await self._write(rows, guard)
+        self._done += entry is None or not entry.errors
 
     async def _record_failure(self, block: BlockHash, due_us: int) -> None:
         store = self.store

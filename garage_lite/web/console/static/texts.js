@@ -178,3 +178,6 @@ export function duration(seconds) {
 
 /** Format an estimated duration, rounded up to whole minutes: "12 minutes". */
 export const inMinutes = (seconds) => duration(Math.ceil(seconds / 60) * 60);
+
+/** Format the end of an estimated span. From two days on, the time of day would be a guess. */
+export const expectedEnd = (seconds) => (seconds < 2 * 86400 ? dateTime : date)(Date.now() + seconds * 1000);

@@ -6,7 +6,7 @@ import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings }
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { bytes, inMinutes, loadPanelTexts, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
+import { bytes, expectedEnd, loadPanelTexts, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.js";
 import { UnusedDisk } from "./settings/backup/unused-disk.js";
@@ -128,7 +128,7 @@ export function NodeState({ node }) {
   }
   if (node.alarms?.length) return html`<${Tag} kind="warn">${node.alarms[0]}<//>`;
   if (!node.role) return html`<${Tag}>${t(node.draining ? "nodes.draining" : "nodes.no_role")}<//>`;
-  if (node.resyncSecsLeft) return html`<${Tag} kind="good">${t("nodes.syncing_for", { time: inMinutes(node.resyncSecsLeft) })}<//>`;
+  if (node.resyncSecsLeft) return html`<${Tag} kind="good">${t("nodes.syncing_until", { when: expectedEnd(node.resyncSecsLeft) })}<//>`;
   return html`<${Tag} kind="good">${t(node.catchingUp ? "nodes.syncing" : "nodes.on")}<//>`;
 }
 

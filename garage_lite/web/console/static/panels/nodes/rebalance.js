@@ -2,7 +2,7 @@
 import { read, useQuery } from "../../api.js";
 import { isMissed, nodeName } from "../../cluster.js";
 import { ProgressBar } from "../../parts/status.js";
-import { inMinutes, t } from "../../texts.js";
+import { expectedEnd, inMinutes, t } from "../../texts.js";
 import { html, useRef } from "../../view.js";
 
 export function RebalanceProgress({ layout, nodes }) {
@@ -27,7 +27,7 @@ export function RebalanceProgress({ layout, nodes }) {
     stuck.length > 0 && t("moving.stuck", { n: stuck.length, names: named(stuck) }),
     copying.length > 0 && t("moving.waiting", { names: named(copying) }),
     !waiting.length && !stuck.length && t("moving.ending"),
-    seconds > 0 && t("moving.time", { time: inMinutes(seconds) }),
+    seconds > 0 && t("moving.time", { time: inMinutes(seconds), when: expectedEnd(seconds) }),
   ];
   return html`<section class="card stack tight" role="status"><h2>${t("moving.title")}</h2>
     <${ProgressBar} value=${value} label=${t("moving.title")} />
