@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.cluster.sync.recovery import OUT_OF_DATE
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT
 from garage_lite.core.errors import NotFound
 from garage_lite.core.model.buckets import Versioning
@@ -225,6 +226,59 @@ def test_a_full_box_is_named_as_the_obstacle_of_a_removal():
         await home.check()
         await give_room(c)
         await operator.follow_advice(0)
+        await home.check()
+
+    play(drive)
+
+
+@pytest.mark.parametrize("way", ["together", "one after the other"])
+def test_a_box_that_was_removed_with_another_brings_no_deleted_file_back(way):
+    async def drive(run):
+        _, b, c, d = run.cluster.nodes
+        home, operator = Household(run), Operator(run, in_console=True)
+        await home.store(0, 8)
+        await alike(run)
+        await d.stop()
+        c.kill(power=True)
+        await home.delete(0, 4)
+        await pass_days(run, 30)
+        await home.store(0, 1)
+        operator.lost.add(2)
+        if way != "together":
+            await operator.follow_advice(0)
+        b.kill(power=True)
+        operator.lost.add(1)
+        await d.start()
+        await asyncio.sleep(30)
+        await operator.follow_advice(0)
+        for _ in range(2):
+            await pass_days(run, 2)
+        assert not tombstones(run.cluster.nodes[0])
+        run.cluster.network.isolate(run.cluster.ids([2]), run.cluster.ids([0]))
+        for _ in range(2):  # It first reaches only the new box, which can't speak for the old ones.
+            await (asyncio.sleep(0) if c.is_up else c.start())
+            await asyncio.sleep(60)
+            await home.check()
+            run.cluster.network.heal()
+        assert not raw_rows(c.running, bytes((Table.OBJECT,)), bytes((Table.OBJECT + 1,)))
+
+    play(drive, spare=1)
+
+
+def test_the_last_box_ends_its_recovery_when_both_others_are_given_up():
+    async def drive(run):
+        a, b, c = run.cluster.nodes
+        home, operator = Household(run), Operator(run, in_console=True)
+        await home.store(0, 4)
+        await alike(run)
+        for node in (b, c):
+            node.kill(power=False)
+        reason = f"{OUT_OF_DATE}, according to node 2"
+        await a.run(lambda node: node.workers._recovering.begin(reason, stale=True))
+        operator.lost |= {1, 2}
+        await asyncio.sleep(30)
+        await operator.follow_advice(0)
+        assert operator.done == ["gone, unsure", "accept_loss"]
         await home.check()
 
     play(drive)

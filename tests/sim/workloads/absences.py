@@ -137,6 +137,8 @@ async def a_box_is_away(run):
         run.seen.append(f"node {lost} is lost")
         cluster.nodes[lost].kill(power=True)
         operator.lost.add(lost)
+        if not away.is_up and chance.random() < 0.3:  # Nobody can reach its home for now.
+            operator.lost.add(away.number)
         await asyncio.sleep(30)
     await operator.follow_advice(chance.choice([n for n in others if n != lost]))
     await home.check()

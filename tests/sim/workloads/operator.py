@@ -45,14 +45,7 @@ class Operator:
         """Return the answer of ListClusterTroubles, and check that it asks for no removed box."""
         found = await self.ask(number, "ListClusterTroubles")
         roles = self.run.cluster.nodes[number].running.layout.history.current.roles
-        names = {node.hex()[:16] for node in roles}
-        asked = [
-            trouble["node"][:16]
-            for trouble in found["troubles"]
-            if any(action["name"] in TURNING_ON for action in trouble["actions"])
-        ]
-        asked += [n for one in found["notices"] if one["kind"] == "offline" for n in one["names"]]
-        if not names.issuperset(asked):
+        if _to_turn_on(found) - {node.hex()[:16] for node in roles}:
             self.run.wrong.append(f"`troubles` asks to turn on a removed box: {found}")
         return found
 
@@ -81,9 +74,9 @@ class Operator:
             for action in trouble["actions"]
             if action["refusal"] is None
         ]
-        for node, action in offered:
-            if action["name"] in TURNING_ON and node.number not in self.lost:
-                self._note(action["name"])
+        for node in cluster.nodes:
+            if node.id.hex()[:16] in _to_turn_on(found) and node.number not in self.lost:
+                self._note("turn on")
                 cluster.network.heal()
                 return None if node.is_up else await node.start()
         for node, action in offered:
@@ -94,6 +87,8 @@ class Operator:
         for _, action in offered:
             if action["name"] == "accept_loss":
                 return await self._perform(number, action)
+        if any(one["refusal"] == "last_copy" for t in found["troubles"] for one in t["actions"]):
+            return await self.remove_lost(number)  # The refusal points to the guide, which says so.
 
     async def _perform(self, number, action):
         self._note(action["name"])
@@ -114,6 +109,16 @@ class Operator:
     def _note(self, name):
         self.done.append(name)
         self.run.seen.append(f"{self.run.cluster.loop.time():.0f} operator: {name}")
+
+
+def _to_turn_on(found):
+    """Return the short ids of the boxes that an answer asks to turn on."""
+    asked = {name for one in found["notices"] if one["kind"] == "offline" for name in one["names"]}
+    return asked | {
+        trouble["node"][:16]
+        for trouble in found["troubles"]
+        if any(action["name"] in TURNING_ON for action in trouble["actions"])
+    }
 
 
 async def _serve_admin(node):

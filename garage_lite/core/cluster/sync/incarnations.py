@@ -197,8 +197,13 @@ class PeerIncarnations:
         durable = (seen.store, seen.missed_gc) != (before.store, before.missed_gc)
         await self._remember(node, seen, durable=durable or seen.sequence < before.sequence)
 
+    def _members(self) -> set[NodeId]:
+        """Return the nodes of the layout, and those that have recently left it."""
+        history = self._layout.history
+        return {node for version in (*history.retired, *history.active) for node in version.roles}
+
     def _absent(self) -> list[tuple[NodeId, int]]:
-        down = [node for node in self._layout.lookup.nodes if not self._cluster.is_up(node)]
+        down = sorted(node for node in self._members() if not self._cluster.is_up(node))
         return [(node, self.seen(node).last_seen_ms) for node in down]
 
     def _seen_later(self, absent: Any) -> set[NodeId]:
@@ -206,7 +211,7 @@ class PeerIncarnations:
         found = set()
         for one in absent if isinstance(absent, list) else ():
             match one:
-                case [bytes() as node, int() as at_ms] if node in self._layout.lookup.nodes:
+                case [bytes() as node, int() as at_ms] if node in self._members():
                     if at_ms - self.seen(NodeId(node)).last_seen_ms >= LATER_MS_MIN:
                         found.add(NodeId(node))
         return found

@@ -519,18 +519,24 @@ class AntiEntropyWorker:
         that are still members have every acknowledged write.
 
         Tombstones are collected without a removed node, so its rows could revive deleted objects.
+        One member is enough if it was with the other replicas long after this node had left.
         """
         before = self._last_with_role
         if self._node in lookup.nodes or len(before.versions) != 1:
             return False
         others, needed = recovery_sources(before, shard, self._node)
         was_replica = is_replica(before, self._node, shard)
-        return was_replica and 0 < needed <= len(others.intersection(lookup.nodes))
+        members = others.intersection(lookup.nodes)
+        represented = others & self._recovering.reports.represented_by(members)
+        return was_replica and 0 < needed <= len(members | represented)
 
     async def _hand_off(self, shard: Shard) -> bool:
         """Push a shard that this node no longer owns to its replicas. Return whether enough of them
         have it."""
         peers = replica_sets(self._layout.lookup, shard)[-1].nodes
+        members = set(nodes_of(self._last_with_role, shard)).intersection(peers)
+        if members and members.isdisjoint(self._peers.met):
+            return False  # Their word may show that the rows are to be dropped instead.
         have = 0
         try:
             if shard.group is TableGroup.METADATA:
