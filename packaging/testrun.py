@@ -83,7 +83,10 @@ REQUIREMENTS: Final = {
         }
     ),
     "browser": Requirements(
-        {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}, node_modules=True
+        {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}
+        | {"gcc": "gcc", "rclone": "rclone"},
+        libraries=("libc6-dev",),
+        node_modules=True,
     ),
     "applications": Requirements(
         {

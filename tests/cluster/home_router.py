@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -70,6 +70,10 @@ add chain inet filter input { type filter hook input priority 0; }
 add rule inet filter input udp dport 5351 reject
 """
 """miniupnpd answers PCP over IPv6 whatever its settings say."""
+_OUTAGE = """
+add table inet outage
+add chain inet outage forward { type filter hook forward priority -1; policy drop; }
+"""
 
 
 class HomeRouter:
@@ -97,6 +101,13 @@ class HomeRouter:
         """Replace the external IPv4 address."""
         _run(*self.within, "ip", "-4", "addr", "flush", "dev", "outside")
         _run(*self.within, "ip", "addr", "add", f"{address}/24", "dev", "outside")
+
+    def cut(self) -> None:
+        """Silently drop all packets between the home and the internet."""
+        _run(*self.within, "nft", _OUTAGE)
+
+    def heal(self) -> None:
+        _run(*self.within, "nft", "delete table inet outage")
 
     def stop(self) -> None:
         if self._daemon is not None:
@@ -127,17 +138,12 @@ def homes(
     box, router, friend = names = [f"{mark}{kind}" for kind in ("b", "r", "f")]
     with ExitStack() as undo:
         for name in names:
-            _run("ip", "netns", "add", name)
-            undo.callback(_run, "ip", "netns", "del", name)
-            _run("ip", "-n", name, "link", "set", "lo", "up")
-            _run("ip", "netns", "exec", name, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0")
-        _join((router, "inside", GATEWAY), (box, "home", INSIDE))
+            _add_namespace(undo, name)
+        _add_home_network(box, router)
         _join((router, "outside", OUTSIDE), (friend, "home", FRIEND))
-        _run("ip", "-n", box, "route", "add", "default", "via", GATEWAY)
         if ipv6:
             _add_ipv6(box, router, friend)
         home_router = HomeRouter(directory, router)
-        _run(*home_router.within, "sysctl", "-qw", "net.ipv4.ip_forward=1")
         undo.callback(home_router.stop)
         home_router.start(protocols)
         if cabled:
@@ -146,6 +152,48 @@ def homes(
         else:
             inside, outside = (("ip", "netns", "exec", name) for name in (box, friend))
             yield Homes(Machine(INSIDE, inside), Machine(FRIEND, outside), home_router)
+
+
+@contextmanager
+def homes_with_routers(
+    directories: Sequence[Path],
+) -> Iterator[list[tuple[Machine, HomeRouter]]]:
+    """Create a home for each directory, each behind its own router. None has a link to the test."""
+    require_namespaces()
+    internet, found = f"glh{os.getpid()}x{next(_HOMES)}", []
+    with ExitStack() as undo:
+        _add_namespace(undo, internet)
+        _forward_packets(internet)
+        for number, directory in enumerate(directories, 1):
+            box, router = f"{internet}b{number}", f"{internet}r{number}"
+            outside, provider = f"8.8.{10 + number}.2", f"8.8.{10 + number}.1"
+            for name in (box, router):
+                _add_namespace(undo, name)
+            _add_home_network(box, router)
+            _join((router, "outside", outside), (internet, f"line{number}", provider))
+            _run("ip", "-n", router, "route", "add", "default", "via", provider)
+            home_router = HomeRouter(directory, router)
+            undo.callback(home_router.stop)
+            home_router.start(PCP_ONLY)
+            found.append((Machine(INSIDE, ("ip", "netns", "exec", box)), home_router))
+        yield found
+
+
+def _add_namespace(undo: ExitStack, name: str) -> None:
+    _run("ip", "netns", "add", name)
+    undo.callback(_run, "ip", "netns", "del", name)
+    _run("ip", "-n", name, "link", "set", "lo", "up")
+    _run("ip", "netns", "exec", name, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0")
+
+
+def _add_home_network(box: str, router: str) -> None:
+    _join((router, "inside", GATEWAY), (box, "home", INSIDE))
+    _run("ip", "-n", box, "route", "add", "default", "via", GATEWAY)
+    _forward_packets(router)
+
+
+def _forward_packets(name: str) -> None:
+    _run("ip", "netns", "exec", name, "sysctl", "-qw", "net.ipv4.ip_forward=1")
 
 
 def _add_ipv6(box: str, router: str, friend: str) -> None:

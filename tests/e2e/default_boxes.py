@@ -11,13 +11,15 @@ import re
 import shlex
 import subprocess
 import sys
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Locator, Page, Playwright, expect
 
 from garage_lite.web.i18n import translate
 from tests.cluster.machines import Machine
-from tests.e2e.browser import NAME, PASSWORD
+from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
 from tests.waiting import until
 
 SLOW_MS = 240_000
@@ -47,20 +49,14 @@ def t(key: str, **values: object) -> str:
 class Box:
     """An appliance whose disk is lost when its process ends."""
 
-    def __init__(self, machine: Machine, log: Path) -> None:
+    def __init__(self, machine: Machine, log: Path, clock_prefix: Sequence[str] = ()) -> None:
         self.machine, self._log = machine, log
+        self._program = (*clock_prefix, sys.executable, "-m", "garage_lite")
         self._process: subprocess.Popen[bytes] | None = None
 
     def switch_on(self) -> None:
         isolated = ("unshare", "--mount", "--uts", "sh", "-c", _OWN_MACHINE, "sh")
-        command = (
-            *self.machine.prefix,
-            *isolated,
-            sys.executable,
-            "-m",
-            "garage_lite",
-            "appliance",
-        )
+        command = (*self.machine.prefix, *isolated, *self._program, "appliance")
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
@@ -71,13 +67,21 @@ class Box:
             self._process.kill()
             self._process.wait()
 
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run a `garage-lite` command on the running box."""
+        within = ("nsenter", f"--target={self._process.pid}", "--mount", "--net", "--uts")
+        return subprocess.run([*within, *self._program, *words], capture_output=True, text=True)
+
+    def log(self) -> str:
+        return self._log.read_text()
+
     def holds(self, text: str | bytes) -> bool:
         """Return whether a file on the running box's disk has this text."""
         disk = Path(f"/proc/{self._process.pid}/root/var/lib")
         return subprocess.run(["grep", "-rqaF", text, f"{disk}/"]).returncode == 0
 
     def setup_code(self) -> str:
-        log, code = self._log.read_text, re.compile(r"Setup code: (\w{4}-\w{4})")
+        log, code = self.log, re.compile(r"Setup code: (\w{4}-\w{4})")
         found = until(lambda: code.search(log()), SLOW_MS / 1000, process=self._process, log=log)
         return found[1]
 
@@ -88,6 +92,16 @@ def chromium_on(machine: Machine, directory: Path) -> str:
     program.write_text(f'#!/bin/sh\nexec {shlex.join(machine.prefix)} chromium "$@"\n')
     program.chmod(0o755)
     return str(program)
+
+
+def switch_on_with_browser(
+    stack: ExitStack, playwright: Playwright, box: Box, directory: Path
+) -> tuple[Page, Watched]:
+    """Switch the box on, and open a page on a computer in the same home."""
+    stack.callback(box.destroy)
+    box.switch_on()
+    browser = launch(playwright, {NAME: "127.0.0.1"}, chromium_on(box.machine, directory))
+    return stack.enter_context(opened(stack.enter_context(closing(browser))))
 
 
 def press(within: Page | Locator, key: str, **values: object) -> None:
@@ -115,7 +129,16 @@ def claim(page: Page, box: Box, name: str) -> None:
     press(page, "claim.button")
 
 
-def set_up(page: Page, box: Box) -> None:
+def log_in(page: Page, url: str) -> None:
+    page.context.clear_cookies()
+    page.goto(f"{url}/login")
+    page.locator("input[name=password]").fill(PASSWORD)
+    page.keyboard.press("Enter")
+    see_title(page, "shell.overview")
+
+
+def start_cluster(page: Page, box: Box) -> None:
+    """Go through the wizard up to its page with the first bucket's access key."""
     claim(page, box, NAME)
     for step in ("storage", "cluster"):
         see_title(page, f"{step}.title")
@@ -125,6 +148,10 @@ def set_up(page: Page, box: Box) -> None:
     press(page, "place.start")
     see_title(page, "bucket.title")
     press(page, "bucket.make")
+
+
+def set_up(page: Page, box: Box) -> None:
+    start_cluster(page, box)
     press(page, "connect.test")
     expect(page.get_by_text(t("connect.works"))).to_be_visible()
     press(page, "connect.finish")

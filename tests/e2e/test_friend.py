@@ -3,23 +3,23 @@
 import re
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
 from tests.cluster.home_router import homes
 from tests.e2e.backup_pages import SLOW, press
-from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
+from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, picture
 from tests.e2e.default_boxes import (
     CONTENT,
     MARKER,
     Box,
-    chromium_on,
     claim,
     download,
     open_panel,
     set_up,
+    switch_on_with_browser,
     upload,
 )
 from tests.requirements import require_programs
@@ -36,10 +36,7 @@ asyncio.run(wipe(sys.argv[1]))
 def home(stack, playwright, machine, directory):
     """Return a box that is switched on, and a page on a computer in the same home."""
     box = Box(machine, directory / f"{machine.host}.log")
-    stack.callback(box.destroy)
-    box.switch_on()
-    browser = launch(playwright, {NAME: "127.0.0.1"}, chromium_on(machine, directory))
-    page, watched = stack.enter_context(opened(stack.enter_context(closing(browser))))
+    page, watched = switch_on_with_browser(stack, playwright, box, directory)
     watched.tolerated = ["400 (Bad Request)", "503 (Service Unavailable)"]
     return box, page
 

@@ -12,7 +12,7 @@ from playwright.sync_api import expect, sync_playwright
 from tests.cluster.home_router import FRIEND, INSIDE, PCP_ONLY, homes
 from tests.e2e.browser import PASSWORD, check_accessible, launch, opened, picture
 from tests.e2e.conftest import ConsoleNode
-from tests.e2e.default_boxes import fill, open_panel, press, see_title, t
+from tests.e2e.default_boxes import fill, log_in, open_panel, press, see_title, t
 from tests.process import NodeProcess
 from tests.requirements import require_programs
 from tests.waiting import until
@@ -80,14 +80,6 @@ def form(hub, *others):
     hub.asked("ApplyClusterLayout", {"version": hub.asked("GetClusterLayout")["version"] + 1})
 
 
-def log_in(page, box):
-    page.context.clear_cookies()
-    page.goto(f"{box.url}/login")
-    page.locator("input[name=password]").fill(PASSWORD)
-    page.keyboard.press("Enter")
-    see_title(page, "shell.overview")
-
-
 def see_the_warning(page, boxes):
     warning = t("relay.only_path", names="anna")
     for box in boxes:
@@ -101,7 +93,7 @@ def see_the_warning(page, boxes):
         fill(page, "claim.password", PASSWORD)
         press(page, "claim.button")
         page.wait_for_url(lambda url: "claim" not in url)
-        log_in(page, box)
+        log_in(page, box.url)
         for panel in ("overview", "nodes"):
             open_panel(page, panel)
             expect(page.get_by_text(warning)).to_be_visible()
@@ -110,7 +102,7 @@ def see_the_warning(page, boxes):
 
 
 def open_reconnection(page, box, other):
-    log_in(page, box)
+    log_in(page, box.url)
     banner = page.locator(".health")
     expect(banner).to_contain_text(t("notice.offline", n=1, names="anna"))
     expect(banner).to_contain_text(t("notice.cut_off", n=1, names=other.name))
