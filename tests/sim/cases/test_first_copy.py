@@ -29,11 +29,6 @@ PACK_BYTES = 64 * MIB
 FIRST, SECOND, THIRD = range(3)
 
 
-@pytest.fixture(autouse=True)
-def few_blocks(monkeypatch):
-    monkeypatch.setattr(resync, "BULK_BLOCKS_MIN", 20)
-
-
 class Cost(NamedTuple):
     sent: float
     """The bytes that have left the first box, per byte of its files."""

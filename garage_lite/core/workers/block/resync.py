@@ -96,6 +96,8 @@ AHEAD_BLOCKS: Final = 128
 """Number of blocks read from the queue and estimated at once."""
 BULK_BLOCKS_MIN: Final = 256
 """Length of the queue from which missing blocks are fetched in bulk (`bulk_fetch.py`)."""
+BULK_BYTES_MIN: Final = 8 << 20
+"""Fewer blocks are enough if they are known to be this large together."""
 BULK_RETRY_US_MIN: Final = 30_000_000
 BULK_RETRY_SHARE: Final = 20
 """Bulk fetches that bring little may take 1/BULK_RETRY_SHARE of the time."""
@@ -281,12 +283,14 @@ class ResyncQueue:
         self.notify()
 
     def _begin_bulk_fetch(self) -> bool:
-        """Start a bulk fetch, and return True, if the queue is long and begins with fetches."""
+        """Start a bulk fetch, and return True, if much is queued, beginning with fetches."""
         missing = [one.block for one in self._ahead if one.cost.is_fetch]
+        sizes = (one.cost.size for one in self._ahead if one.cost.is_fetch)
+        is_large = sum(size for size in sizes if size < BLOCK_BYTES_MAX) >= BULK_BYTES_MIN
         if (
             self.start_bulk_fetch is None
             or 2 * len(missing) < len(self._ahead)
-            or self.length < BULK_BLOCKS_MIN
+            or (self.length < BULK_BLOCKS_MIN and not is_large)
             or (self.store.clock.monotonic_us() < self._bulk_retry_us and not self._is_peer_back)
         ):
             return False
