@@ -111,7 +111,7 @@ class Workers:
         self.runner.add(self.drain)
         self.block_moves = BlockMoveWorker(store, layout, state, self.resync)
         self.runner.add(self.block_moves)
-        self._add_table_workers(blocks, sync, state, node, boot, losses.is_any_in_doubt)
+        self._add_table_workers(blocks, sync, state, node, boot, losses)
         self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
         self._state, self._cluster = state, sync.cluster
         self._lost_blocks = LostBlocks(self.resync, losses.record, state)
@@ -135,11 +135,13 @@ class Workers:
         state: NodeState,
         node: NodeId,
         boot: bytes,
-        in_doubt: Callable[[], bool],
+        losses: LossTracker,
     ) -> None:
+        in_doubt = losses.is_any_in_doubt
         store, tables, layout = self.store, self.store.tables, self._layout
         self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
         self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
+        self.sync.peer_has_lost_rows = losses.peer_has_lost_rows
         self.runner.add(self.sync)
         store.files.space.on_limit_refusal = self.sync.note_refused_write
         cascades = CascadeWorker(

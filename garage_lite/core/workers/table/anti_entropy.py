@@ -15,7 +15,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import product
 from typing import Any, Final
 
@@ -111,6 +111,8 @@ class AntiEntropyWorker:
         self._clock = sync.clock
         self._entropy = sync.entropy
         self._consistent = consistent
+        self.peer_has_lost_rows: Callable[[], bool] = bool
+        """Returns whether a node of the layout has an unaccepted loss of rows."""
         self._pushes = PushTracker()
         self._queue: deque[tuple[NodeId, list[Shard]]] = deque()
         self._syncing: list[Shard] = []
@@ -492,7 +494,9 @@ class AntiEntropyWorker:
                 continue
             # the shard may have been assigned here in the meantime
             if not self._holds(shard) and any_rows(self._store, shard):
-                if not (self._may_drop(lookup, shard) or await self._hand_off(shard)):
+                if self._awaits_members(lookup, shard) or not (
+                    self._may_drop(lookup, shard) or await self._hand_off(shard)
+                ):
                     self._wanted.update(nodes_of(lookup, shard))
                     return
                 await drop_rows(self._store, shard)
@@ -503,6 +507,15 @@ class AntiEntropyWorker:
             await asyncio.sleep(0)
         self._digests.forget(lambda shard: not self._holds(shard))
         self._strays_checked_at = checked_at
+
+    def _awaits_members(self, lookup: Lookup, shard: Shard) -> bool:
+        """Return whether this node was removed while it was down, and has yet to hear from a
+        replica that stayed. Their state decides whether its rows are dropped or handed over."""
+        before = self._last_with_role
+        if self._node not in set(before.nodes) - set(lookup.nodes):
+            return False
+        members = set(nodes_of(before, shard)).intersection(lookup.nodes)
+        return self._synced < lookup.versions[0] and not members <= self._peers.met
 
     def _may_drop(self, lookup: Lookup, shard: Shard) -> bool:
         """Return whether rows that this node no longer owns can be dropped without consulting
@@ -522,7 +535,7 @@ class AntiEntropyWorker:
         One member is enough if it was with the other replicas long after this node had left.
         """
         before = self._last_with_role
-        if self._node in lookup.nodes or len(before.versions) != 1:
+        if self._node in lookup.nodes or len(before.versions) != 1 or self.peer_has_lost_rows():
             return False
         others, needed = recovery_sources(before, shard, self._node)
         was_replica = is_replica(before, self._node, shard)
@@ -534,9 +547,6 @@ class AntiEntropyWorker:
         """Push a shard that this node no longer owns to its replicas. Return whether enough of them
         have it."""
         peers = replica_sets(self._layout.lookup, shard)[-1].nodes
-        members = set(nodes_of(self._last_with_role, shard)).intersection(peers)
-        if members and members.isdisjoint(self._peers.met):
-            return False  # Their word may show that the rows are to be dropped instead.
         have = 0
         try:
             if shard.group is TableGroup.METADATA:
