@@ -74,6 +74,8 @@ class PeerEntry:
     addresses: dict[Address, AddressEntry] = field(default_factory=dict)
     seen_ms: int | None = None
     """When any node last had a link to this peer."""
+    assumed_seen_ms: int | None = None
+    """The value that `seen_ms` was given at the start, if the real time is earlier and unknown."""
     linked: frozenset[Address] | None = None
     """The addresses that the current link confirms, or None if there is no link."""
     relayed: bool = False

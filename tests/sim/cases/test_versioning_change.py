@@ -259,7 +259,9 @@ def test_enabling_without_a_replica_is_refused_and_changes_nothing(is_frozen: bo
             scene.cluster.freeze(0)
         else:
             await scene.cluster.nodes[0].stop()
-        with pytest.raises(Unavailable, match=f"cannot be enabled.*{name_of(scene, 0)}.*Switch"):
+        with pytest.raises(
+            Unavailable, match=f"cannot be enabled.*{name_of(scene, 0)}.*must connect"
+        ):
             await scene.set(2, Versioning.ENABLED)
         assert (
             await scene.at(1, lambda node: node.objects.delete(scene.before, KEY))

@@ -98,6 +98,8 @@ class Gossip:
             )
         except (ValueError, msgpack.UnpackException, WireDamaged) as error:
             log.warning("The list of known peers can't be read and was reset: %s", error)
+        for known in self._book.nodes.values() if self._downtime_ms() == _DOWNTIME_MS_MAX else ():
+            known.assumed_seen_ms = known.seen_ms
 
     def _downtime_ms(self) -> int:
         """Return the time since the peer book was saved, according to the wall clock."""

@@ -187,7 +187,7 @@ def view_of(node: NodeId, book: PeerBook, links: LinkTable, now_us: int) -> Peer
     best, known = links.best(node), book.nodes[node]
     facts, places = links.facts(node), book.addresses(node)
     if best is None:
-        seen_ms = known.seen_ms
+        seen_ms = None if known.seen_ms == known.assumed_seen_ms else known.seen_ms
         ago = None if seen_ms is None else (now_us // 1000 - seen_ms) / 1000
         address = places[0] if places else None
         return PeerView(node, address, False, ago, None, None, False, facts)

@@ -171,13 +171,13 @@ async def test_a_restart_makes_nobody_seen_later_than_they_were() -> None:
         await a.stop()
         saved_ms = int.from_bytes(a.kept.rows["peers_saved"], "big")
         rows = dict(a.kept.rows)
-        # After a month, the node still knows which peer to dial.
-        for days, seen_days in ((0.5, 0.5), (30, 5)):
+        # After a month, the node still knows which peer to dial, but not when it saw it.
+        for days, seconds_ago in ((0.5, pytest.approx(43_200, abs=60)), (30, None)):
             earlier_ms = saved_ms - int(days * 86_400_000)
             a.kept.rows = rows | {"peers_saved": earlier_ms.to_bytes(8, "big")}
             await a.start()
             (view,) = a.running.peers()
-            assert view.seen_seconds_ago == pytest.approx(seen_days * 86_400, abs=60)
+            assert view.seen_seconds_ago == seconds_ago
             await a.stop()
 
 

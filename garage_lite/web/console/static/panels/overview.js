@@ -22,6 +22,10 @@ async function fetchHealth() {
   ]);
   if (current.troubles.some(isAboutSystem)) await loadPanelTexts();
   if (current.troubles.some(hasReason)) await loadServerTexts();
+  // The event log remembers the start of a long absence across restarts.
+  for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
+    Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
+  }
   return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), current };
 }
 
