@@ -267,7 +267,7 @@ def test_a_node_that_is_off_is_not_said_to_be_copying(page, node, client):
     page.goto(f"{node.url}/#/nodes")
     moving = page.get_by_role("status").filter(has_text="Moving data between the nodes")
     expect(moving).to_contain_text(
-        "Offline: attic (abababab). The change is waiting for attic (abababab). Turn it back"
+        "Offline: attic (abababab). The change is waiting for attic (abababab). It continues"
     )
     assert "attic" not in moving.inner_text().split("Still copying:")[1]
 

@@ -90,7 +90,7 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
     first.start()
     heading = "Most of the nodes are gone for good"
     for node in (second, new):
-        remove, apply, *skips = commands(heading, dead=node.id(), N="3")
+        remove, apply, *skips, ban = commands(heading, dead=node.id(), N="3")
         first.cli(*remove)
     first.cli(*apply)
     for skip, reason in zip(skips, ("ack", "data"), strict=True):
@@ -98,6 +98,7 @@ def test_a_node_is_gone_for_good_and_then_most_nodes_are(cluster):
         assert offered(first) == skip
         assert first.id()[:16] not in first.cli(*skip)
     cluster.settle()
+    first.cli(*ban)
     assert holds_all(cluster, first)
 
 
