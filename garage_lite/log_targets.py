@@ -88,12 +88,32 @@ RELEASED: Final = {
     "services.alerts.dispatcher": "web.watch.watcher services.alerts.monitor",
     "services.alerts.monitor": "web.watch.watcher",
     "services.auto_update.updater": "web.console.state.update_methods",
-    "services.backup.destinations": "backup.service services.backup.service",
-    "services.backup.dispatcher": "backup.service services.backup.service",
-    "services.backup.jobs": "backup.service services.backup.service",
-    "services.backup.mounts": "backup.mounts",
-    "services.backup.runner": "backup.service services.backup.service",
+    "services.backup.api.file_operations": "services.backup.file_operations",
+    "services.backup.check.repair": "services.backup.repair",
+    "services.backup.check.walk": "services.backup.walk",
+    "services.backup.create.cleanup": "services.backup.cleanup",
+    "services.backup.create.run": "services.backup.create",
+    "services.backup.files.restore": "services.backup.file_restore",
+    "services.backup.opening.connect": "services.backup.opening",
+    "services.backup.repository.caches": "services.backup.caches",
+    "services.backup.restore.healing": "services.backup.healing",
+    "services.backup.schedule.destinations": (
+        "backup.service services.backup.service services.backup.destinations"
+    ),
+    "services.backup.schedule.dispatcher": (
+        "backup.service services.backup.service services.backup.dispatcher"
+    ),
+    "services.backup.schedule.jobs": "backup.service services.backup.service services.backup.jobs",
+    "services.backup.schedule.planning": "services.backup.planning",
+    "services.backup.schedule.rotation": "services.backup.rotation",
+    "services.backup.schedule.runner": (
+        "backup.service services.backup.service services.backup.runner"
+    ),
+    "services.backup.schedule.scheduled": "services.backup.scheduled",
     "services.backup.service": "backup.service",
+    "services.backup.sources.cluster": "services.backup.cluster_source",
+    "services.backup.sources.mounts": "backup.mounts services.backup.mounts",
+    "services.backup.sources.snapshot": "services.backup.snapshot",
     "services.certificates.certificates": "web.https",
     "services.certificates.service": "web.https",
     "services.transfer.importing.job": "web.transfer.importing.job",

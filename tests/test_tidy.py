@@ -605,15 +605,15 @@ MAY_START_TASKS = {
     "it serves one connection, link or session, and ends with it": """
         web.http.connection:_serve_directly web.http.limits:connection_made
         services.friends.service:open_link services.friends.service:_start
-        services.backup.remote:_open""",
+        services.backup.api.remote:_open""",
     "it is one of a job's concurrent steps, and the job waits for it": """
         services.backup.host:run services.backup.repository.blobs:results
         services.backup.repository.blobs:_write services.export.exporter:_start
         services.transfer.engine.run:_dispatch appliance.backup_restore:report""",
     "it waits for a disk that may hang, so that its caller need not": """
         server.smart:step server.smart:_read_if_due appliance.remounts:_spawn
-        services.alerts.monitor:result services.backup.pending_listings:result
-        services.backup.runner:look web.admin.handlers.health:any
+        services.alerts.monitor:result services.backup.service:result
+        services.backup.schedule.runner:look web.admin.handlers.health:any
         web.admin.protocol.last_results:get""",
     "it writes out a buffer, which no request may wait for or interrupt": """
         web.console.auth.account:_store_own_session web.console.auth.account:_store_later

@@ -37,7 +37,7 @@ from garage_lite.server.main import STOP_SECONDS_MAX
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Waiting
 from garage_lite.services.backup.repository.backend import DestinationUnreachable, ReadRefused
-from garage_lite.services.backup.settings import CONFIG_NAME
+from garage_lite.services.backup.sources.settings import CONFIG_NAME
 from garage_lite.services.backup.time_left import Meter
 from garage_lite.system import SystemClock
 from garage_lite.web.console.state.context import Console
@@ -160,7 +160,7 @@ class BackupRestore:
             self._files.sync_directory(self._directory)
 
     async def _run(self, plan: RestorePlan, is_continued: bool) -> None:
-        from garage_lite.services.backup.restore import DataMissing
+        from garage_lite.services.backup.restore.run import DataMissing
 
         try:
             if not await self.commit():
@@ -189,7 +189,7 @@ class BackupRestore:
 
     async def _keep_trying(self, plan: RestorePlan, is_continued: bool) -> None:
         """A restore that continues also waits for a destination that it has not reached yet."""
-        from garage_lite.services.backup.restore import DataMissing
+        from garage_lite.services.backup.restore.run import DataMissing
 
         started_s, self._can_cancel = _now_s(), True
         try:
@@ -214,8 +214,8 @@ class BackupRestore:
             log.error("The restore will not continue by itself after a reboot: %s", error)
 
     async def _restore(self, plan: RestorePlan) -> None:
-        from garage_lite.services.backup.destination import Destination
-        from garage_lite.services.backup.restore import restore
+        from garage_lite.services.backup.restore.destination import Destination
+        from garage_lite.services.backup.restore.run import restore
 
         saving: list[asyncio.Task[None]] = []
 

@@ -41,7 +41,7 @@ _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 async def read_generations(place: FoundBackup, location: Location) -> list[FoundBackup]:
     """Return the generations of a backup, newest first, or one entry that says why not."""
-    from garage_lite.services.backup.opening import describe
+    from garage_lite.services.backup.opening.connect import describe
     from garage_lite.services.backup.repository.backend import WrongPassphrase
 
     place = FoundBackup(place.path, place.volume, place.disk, place.disk_name)

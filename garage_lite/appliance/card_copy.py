@@ -23,7 +23,7 @@ from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
-from garage_lite.services.backup.settings import CONFIG_NAME
+from garage_lite.services.backup.sources.settings import CONFIG_NAME
 from garage_lite.updates.settings import load_settings
 from garage_lite.web.console.auth.second_factor import SecondFactor
 

@@ -41,9 +41,9 @@ from garage_lite.server.smart import watch_smart
 from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
-from garage_lite.services.backup.file_operations import continue_restores
+from garage_lite.services.backup.api.file_operations import continue_restores
+from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.operations import BACKUPS
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
 from garage_lite.services.certificates import HTTPS_PEER
 from garage_lite.services.certificates.operations import HTTPS, answer_peer
@@ -77,7 +77,7 @@ from garage_lite.web.s3.protocol.link_state import LinkState
 from garage_lite.web.s3.service import S3Service
 
 if TYPE_CHECKING:
-    from garage_lite.services.backup.remote import SourceServer
+    from garage_lite.services.backup.api.remote import SourceServer
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.transfer.mirror.service import Mirrors
     from garage_lite.web.site.service import SiteContext, SiteService
@@ -334,8 +334,8 @@ async def _backup_source(
     """Yield the handler of the requests of `backup create`, which is loaded by the first one."""
 
     async def load() -> SourceServer:
-        await asyncio.to_thread(importlib.import_module, "garage_lite.services.backup.remote")
-        from garage_lite.services.backup.remote import SourceServer
+        await asyncio.to_thread(importlib.import_module, "garage_lite.services.backup.api.remote")
+        from garage_lite.services.backup.api.remote import SourceServer
 
         return SourceServer(backups, node.platform.entropy)
 

@@ -10,9 +10,9 @@ from garage_lite.web.admin.protocol.operation import AdminOperation
 _MODULES: Final = (
     "services.alerts.operations",
     "services.auto_update.operations",
-    "services.backup.file_operations",
-    "services.backup.operations",
-    "services.backup.space_operations",
+    "services.backup.api.file_operations",
+    "services.backup.api.operations",
+    "services.backup.api.space_operations",
     "services.certificates.operations",
     "services.dynamic_dns.operations",
     "services.friends.operations",

@@ -38,7 +38,7 @@ from garage_lite.core.health.backups import BackupRecord, BackupSchedule, Verifi
 from garage_lite.core.limits import BACKUP_PACK_BYTES
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.secret_file import SecretFile, Secrets
 from tests.bench.backup import (

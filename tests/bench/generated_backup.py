@@ -21,7 +21,7 @@ from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKin
 from garage_lite.core.model.rowkeys import Table, VersionTimestamp
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.pack import Kind, PackBuilder

@@ -12,8 +12,8 @@ from garage_lite.core.errors import DataDirError, DiskUnavailable, GarageLiteErr
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.server.doctor import OfflineNode, examine_node
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.source import stopped_node
+from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.sources.source import stopped_node
 from tests.services.backup.round_trip import first_block, restored, simulated
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, content, ignore
 

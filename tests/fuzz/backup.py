@@ -13,7 +13,7 @@ import msgpack
 from blake3 import blake3
 
 from garage_lite.core.block import format as block_format
-from garage_lite.services.backup import format1
+from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.repository import blobs, pack, retention, root, tables
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.pack import Kind, PackBuilder

@@ -36,26 +36,26 @@ from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
-from garage_lite.services.backup.caches import command_caches, with_sound_cache
-from garage_lite.services.backup.create import Created, Report, create
-from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.api.remote import running_node, sparing_readers
+from garage_lite.services.backup.api.space_operations import old_versions_json
+from garage_lite.services.backup.check.verify import Verified
+from garage_lite.services.backup.create.run import Created, Report, create
 from garage_lite.services.backup.errors import VERIFY_ADVICE
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host, nearest_existing, parent_of
 from garage_lite.services.backup.left_out import BucketChanges, left_out_of, listed
 from garage_lite.services.backup.listing import generation_json, generations_json
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.older_node import OlderNodeSource
-from garage_lite.services.backup.opening import NoBackup, describe
-from garage_lite.services.backup.remote import running_node, sparing_readers
+from garage_lite.services.backup.opening.connect import NoBackup, describe
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
+from garage_lite.services.backup.repository.caches import command_caches, with_sound_cache
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import Generation, Root
-from garage_lite.services.backup.restore import restore
-from garage_lite.services.backup.scheduled import changed_retention, old_versions
-from garage_lite.services.backup.source import BackupSource, stopped_node
-from garage_lite.services.backup.space_operations import old_versions_json
-from garage_lite.services.backup.verify import Verified
+from garage_lite.services.backup.restore.destination import Destination
+from garage_lite.services.backup.restore.run import restore
+from garage_lite.services.backup.schedule.scheduled import changed_retention, old_versions
+from garage_lite.services.backup.sources.older_node import OlderNodeSource
+from garage_lite.services.backup.sources.source import BackupSource, stopped_node
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
 

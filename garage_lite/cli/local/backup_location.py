@@ -239,7 +239,7 @@ async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Locati
 
 async def _is_encrypted(host: Host, location: Location) -> bool | None:
     """Return None if there is no backup."""
-    from garage_lite.services.backup.opening import NoBackup, describe
+    from garage_lite.services.backup.opening.connect import NoBackup, describe
 
     try:
         return (await describe(host, replace(location, passphrase=None))).is_encrypted

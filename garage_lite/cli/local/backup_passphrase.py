@@ -24,7 +24,7 @@ from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.passphrase import new_passphrase
-from garage_lite.services.backup.passphrase_change import change_without_node, visitor
+from garage_lite.services.backup.schedule.passphrase_change import change_without_node, visitor
 from garage_lite.services.friends.codes import looks_like_code
 from garage_lite.web.admin.api import ops
 

@@ -12,10 +12,10 @@ from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.config import find_config_file
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.services.backup.api.remote import note_older_damage, note_verification
+from garage_lite.services.backup.check.verify import Report, Verified, verify
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.remote import note_older_damage, note_verification
-from garage_lite.services.backup.verify import Report, Verified, verify
 
 log = logging.getLogger(__name__)
 

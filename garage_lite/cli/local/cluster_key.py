@@ -63,8 +63,8 @@ async def give_up(context: Context, api: Api) -> None:
 
 async def _keys_in_backup(context: Context, path: str) -> ClusterKeys:
     """Return the keys of all generations. A damaged one is skipped if another has keys."""
-    from garage_lite.services.backup.opening import open_repository
-    from garage_lite.services.backup.saved_keys import keys_in
+    from garage_lite.services.backup.opening.connect import open_repository
+    from garage_lite.services.backup.restore.saved_keys import keys_in
 
     host = Host()
     async with open_repository(host, await location_of(context, host, path)) as repository:

@@ -217,10 +217,10 @@ async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
     from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
-    from garage_lite.services.backup.export_source import backup_source
+    from garage_lite.services.backup.files.export_source import backup_source
     from garage_lite.services.backup.generations import choose, shown_time
     from garage_lite.services.backup.host import Host
-    from garage_lite.services.backup.opening import open_repository
+    from garage_lite.services.backup.opening.connect import open_repository
     from garage_lite.web.admin.protocol.fields import format_date
 
     host, values, name = Host(), context.values, context.values["bucket"]

@@ -10,12 +10,12 @@ from dataclasses import replace
 from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, StorageFailed
-from garage_lite.services.backup import format1
 from garage_lite.services.backup.contents import REFERRING_TABLES, blobs_of
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
-from garage_lite.services.backup.opening import Repository, claim_repository
+from garage_lite.services.backup.opening import format1
+from garage_lite.services.backup.opening.connect import Repository, claim_repository
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from garage_lite.core.health.backups import DamagedGeneration
 from garage_lite.services.backup.left_out import buckets_json, left_out_of
-from garage_lite.services.backup.opening import Description
+from garage_lite.services.backup.opening.connect import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
-from garage_lite.services.backup.space_operations import retention_json
+from garage_lite.services.backup.repository.retention import retention_json
 from garage_lite.web.admin.protocol.fields import format_date
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from garage_lite.core.block.pacing import TokenBucket
     from garage_lite.core.disk.monitor import Disk
     from garage_lite.core.ports import Files
-    from garage_lite.services.backup.caches import Caches
-    from garage_lite.services.backup.readers import Sharing
+    from garage_lite.services.backup.repository.caches import Caches
+    from garage_lite.services.backup.repository.readers import Sharing
     from garage_lite.services.backup.repository.root import Owner
     from garage_lite.services.transfer.mirror.bandwidth import Limit
 

@@ -1,7 +1,7 @@
 """The running node's part in backups: it serves as a source, and it runs the schedule.
 
-This module takes the owner's requests. `destinations.py` has the record, `dispatcher.py` starts and
-stops the jobs, and `jobs.py` has their work.
+This module takes the owner's requests. In `schedule/`, `destinations.py` has the record,
+`dispatcher.py` starts and stops the jobs, and `jobs.py` has their work.
 
 Every node imports this module, so it imports the rest of the package only when that is needed.
 """
@@ -12,11 +12,17 @@ import asyncio
 import contextlib
 import errno
 import logging
-from collections.abc import AsyncIterator, Set
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Set
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere, StorageFailed
+from garage_lite.core.errors import (
+    GarageLiteError,
+    InvalidArgument,
+    NotAllowedHere,
+    StorageFailed,
+    TooBusy,
+)
 from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_DEFAULT,
     IS_TRIAL,
@@ -27,37 +33,40 @@ from garage_lite.core.health.backups import (
     ScheduleOptions,
 )
 from garage_lite.core.health.conditions import BackupObservation
+from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.node import Node
-from garage_lite.services.backup.destinations import Destinations, import_in_thread
-from garage_lite.services.backup.dispatcher import Dispatcher
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
-from garage_lite.services.backup.pending_listings import PendingListings
-from garage_lite.services.backup.priorities import Claim, Kind
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.schedule.destinations import Destinations, import_in_thread
+from garage_lite.services.backup.schedule.dispatcher import Dispatcher
+from garage_lite.services.backup.schedule.priorities import Claim, Kind
 from garage_lite.services.backup.secret_file import Secrets
-from garage_lite.services.backup.snapshot import NO_LAYOUT, discard_snapshot
+from garage_lite.services.backup.sources.snapshot import NO_LAYOUT, discard_snapshot
 
 if TYPE_CHECKING:
-    from garage_lite.services.backup.jobs import Report
     from garage_lite.services.backup.repository.root import Root
-    from garage_lite.services.backup.runner import Runner
-    from garage_lite.services.backup.scheduled import Destination
-    from garage_lite.services.backup.source import BackupSource
-    from garage_lite.web.admin.api.backup import BackupGenerations
+    from garage_lite.services.backup.schedule.jobs import Report
+    from garage_lite.services.backup.schedule.runner import Runner
+    from garage_lite.services.backup.schedule.scheduled import Destination
+    from garage_lite.services.backup.sources.source import BackupSource
+    from garage_lite.web.admin.api.backup import BackupGenerations, BackupListing
 
 log = logging.getLogger(__name__)
 
 SOURCE_OPERATION: Final = "BackupSource"
-"""The RPC that `remote.py` serves."""
+"""The RPC that `api/remote.py` serves."""
 CHECK_SECONDS: Final = 45.0
 """Time for testing an off-site destination. It is shorter than the command line's timeout."""
 _RIGHTS_ADVICE: Final = (
     " The user who runs the node must be able to write there. The packaged service runs as"
     " garage-lite, and can write only below /srv, /mnt and /media."
 )
+PENDING_MAX: Final = 32
+KEPT_SECONDS: Final = 10.0
+"""How long a result waits for the next request of a client that polls."""
 
 
 class BackupService(Destinations):
@@ -131,8 +140,8 @@ class BackupService(Destinations):
 
     @contextlib.asynccontextmanager
     async def _node_source(self) -> AsyncIterator[BackupSource]:
-        await import_in_thread("running")
-        from garage_lite.services.backup.running import node_source
+        await import_in_thread("sources.running")
+        from garage_lite.services.backup.sources.running import node_source
 
         names = self._hostname, self._console_directory
         async with node_source(self.host, self.node, *names, self.note) as source:
@@ -168,8 +177,8 @@ class BackupService(Destinations):
 
     async def cluster_keys(self, wanted: Set[str]) -> list[bytes]:
         """See `saved_keys.find_keys`."""
-        await import_in_thread("saved_keys")
-        from garage_lite.services.backup.saved_keys import find_keys
+        await import_in_thread("restore.saved_keys")
+        from garage_lite.services.backup.restore.saved_keys import find_keys
 
         return await find_keys(self.host, self.record.destinations, self.browsing, wanted)
 
@@ -205,8 +214,8 @@ class BackupService(Destinations):
 
     async def change_passphrase(self, address: str, passphrase: str, is_generated: bool) -> None:
         """A job at the destination stops meanwhile. Raises GarageLiteError."""
-        await import_in_thread("passphrase_change")
-        from garage_lite.services.backup.passphrase_change import change_on_node
+        await import_in_thread("schedule.passphrase_change")
+        from garage_lite.services.backup.schedule.passphrase_change import change_on_node
 
         address = self.scheduled(address).address
         async with (
@@ -262,10 +271,10 @@ class BackupService(Destinations):
         """
         if self.refusal is not None:
             raise InvalidArgument(self.refusal)
-        await import_in_thread("scheduled")
-        await import_in_thread("planning")
-        from garage_lite.services.backup.planning import Plan
-        from garage_lite.services.backup.scheduled import check_request
+        await import_in_thread("schedule.scheduled")
+        await import_in_thread("schedule.planning")
+        from garage_lite.services.backup.schedule.planning import Plan
+        from garage_lite.services.backup.schedule.scheduled import check_request
 
         address = check_request(address, interval_s, options)
         async with self._changing(address):
@@ -301,7 +310,10 @@ class BackupService(Destinations):
     ) -> tuple[dict[str, Any], Root, Location, bool]:
         """Return the fields of the schedule, its backup's root and location, and whether the
         generated passphrase was used."""
-        from garage_lite.services.backup.scheduled import changed_schedule, retention_fields
+        from garage_lite.services.backup.schedule.scheduled import (
+            changed_schedule,
+            retention_fields,
+        )
 
         old = self.record.find(address)
         wanted = changed_schedule(old or BackupSchedule(address, 0, 0), options)
@@ -364,7 +376,7 @@ class BackupService(Destinations):
         await self._forget_secrets()
 
     async def _forget_secrets(self) -> None:
-        from garage_lite.services.backup.rotation import secret_keys
+        from garage_lite.services.backup.schedule.rotation import secret_keys
 
         """Also remove the caches of the destinations that are no longer scheduled."""
         await self.caches.keep_only([*self.addresses(), *self._changes])
@@ -437,3 +449,53 @@ async def _checking(address: str) -> AsyncIterator[None]:
     except BackupFailed as error:
         is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
         raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
+
+
+class PendingListings:
+    """The listings of backups that are being read. Each goes on after its request has ended.
+
+    The first listing after the loss of a cache rebuilds it, which takes minutes for a large backup.
+    """
+
+    def __init__(self) -> None:
+        self._tasks: dict[Hashable, asyncio.Task[BackupListing]] = {}
+
+    async def result(
+        self,
+        request: Hashable,
+        work: Callable[[], Coroutine[Any, Any, BackupListing]],
+        seconds: float | None,
+    ) -> BackupListing | None:
+        """Start the work unless the same request has, and return None if it takes longer.
+
+        Raises TooBusy, or the work's error.
+        """
+        if (task := self._tasks.get(request)) is None:
+            if len(self._tasks) >= PENDING_MAX:
+                raise TooBusy("Too many listings of backups are being read. Try again later.")
+            task = self._tasks[request] = asyncio.create_task(work())
+            task.add_done_callback(lambda done: self._keep(request, done))
+        await asyncio.wait([task], timeout=seconds)
+        if not task.done():
+            return None
+        self._forget(request, task)
+        return task.result()
+
+    def _keep(self, request: Hashable, task: asyncio.Task[BackupListing]) -> None:
+        if not task.cancelled():
+            task.exception()  # Only a client that still asks is told about it.
+            asyncio.get_running_loop().call_later(KEPT_SECONDS, self._expire, request, id(task))
+
+    def _expire(self, request: Hashable, identity: int) -> None:
+        """The timer must not keep a page in memory that was delivered at once."""
+        task = self._tasks.get(request)
+        if task is not None and id(task) == identity and task.done():
+            del self._tasks[request]
+
+    def _forget(self, request: Hashable, task: asyncio.Task[BackupListing]) -> None:
+        if self._tasks.get(request) is task:
+            del self._tasks[request]
+
+    async def stop(self) -> None:
+        await cancel_and_wait(*self._tasks.values())
+        self._tasks.clear()

@@ -10,7 +10,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
-from garage_lite.services.backup.operations import BACKUPS
+from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request

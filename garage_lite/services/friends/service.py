@@ -30,8 +30,8 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
 from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.mounts import forget_root
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.sources.mounts import forget_root
 from garage_lite.services.friends import carried, carried_home, hosting, protocol, record
 from garage_lite.services.friends.backend import FriendBackend, no_space
 from garage_lite.services.friends.codes import (

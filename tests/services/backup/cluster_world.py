@@ -4,8 +4,8 @@ import asyncio
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.running import node_source
+from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.sources.running import node_source
 from tests.core.store.world import Bytes
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, ignore
 from tests.sim.harness.cluster import Cluster, SimNode

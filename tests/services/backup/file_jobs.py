@@ -2,8 +2,8 @@
 
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
-from garage_lite.services.backup.file_job import NodeFileRestore
-from garage_lite.services.backup.file_restore import FileRequest
+from garage_lite.services.backup.files.job import NodeFileRestore
+from garage_lite.services.backup.files.restore import FileRequest
 from tests.services.backup.schedules import FRIEND
 
 

@@ -4,7 +4,7 @@ import contextlib
 from collections import Counter
 from dataclasses import replace
 
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository.second_copies import need_twice
 from tests.services.backup.world import FOLDER
 

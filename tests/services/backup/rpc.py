@@ -7,7 +7,7 @@ import msgpack
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.session import RpcReply
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.services.backup import remote
+from garage_lite.services.backup.api import remote
 
 
 class Client:

@@ -10,15 +10,17 @@ import pytest
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.services.backup import copying, create, source
 from garage_lite.services.backup.contents import BUCKET_TABLES
+from garage_lite.services.backup.create import copying
+from garage_lite.services.backup.create import run as create
+from garage_lite.services.backup.create.staging import Staging
 from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.pack import Kind
-from garage_lite.services.backup.staging import Staging
+from garage_lite.services.backup.sources import source
 from tests.services.backup import cluster_world
 from tests.services.backup.packs import Offsite, pack_with
 from tests.services.backup.round_trip import restored, simulated

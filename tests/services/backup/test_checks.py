@@ -7,20 +7,20 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.services.backup import verify as verify_module
-from garage_lite.services.backup import walk
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
-from garage_lite.services.backup.caches import Caches, Place
-from garage_lite.services.backup.damage_note import NAMES_MAX, DamageNote
+from garage_lite.services.backup.check import verify as verify_module
+from garage_lite.services.backup.check import walk
+from garage_lite.services.backup.check.repair import Repair
+from garage_lite.services.backup.check.suspects import FALSE_CLAIMS_MAX
+from garage_lite.services.backup.check.verify import verify
+from garage_lite.services.backup.check.walk import Resumable
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import claim_repository, open_repository
-from garage_lite.services.backup.repair import Repair
+from garage_lite.services.backup.opening.connect import claim_repository, open_repository
+from garage_lite.services.backup.opening.damage_note import NAMES_MAX, DamageNote
 from garage_lite.services.backup.repository import keys, pack
 from garage_lite.services.backup.repository.backend import ROOT_COPY, BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter
-from garage_lite.services.backup.suspects import FALSE_CLAIMS_MAX
-from garage_lite.services.backup.verify import verify
-from garage_lite.services.backup.walk import Resumable
+from garage_lite.services.backup.repository.caches import Caches, Place
 from tests.services.backup.destinations.backups import ME, back_up, block, name_of, read_back
 from tests.services.backup.repository.memory import Memory
 from tests.services.backup.round_trip import backed_up, simulated

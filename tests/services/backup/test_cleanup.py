@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from garage_lite.services.backup import generations
-from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import prune_schedule
+from garage_lite.services.backup.repository.caches import node_caches
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from tests.services.backup.packs import fewest_metadata_copies
 from tests.services.backup.round_trip import simulated

@@ -21,9 +21,9 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.tasks import in_background
-from garage_lite.services.backup import cluster_source
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.sources import cluster as cluster_source
 from tests.core.store.world import Bytes
 from tests.services.backup.cluster_world import back_up, host_of, new_node, put, started
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated

@@ -6,8 +6,8 @@ import pytest
 
 from garage_lite.core.store.keyring.key_file import encode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.services.backup.destination import Destination, plan_restore
 from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.restore.destination import Destination, plan_restore
 from tests.services.backup.world import CONFIG, SimHost
 
 SAVED, PRESENT = b"s" * 32, b"p" * 32

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.services.backup import remote
+from garage_lite.services.backup.api import remote
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.admin.openapi import document
 from tests.process import PROGRAM
@@ -92,7 +92,8 @@ def test_a_node_imports_no_backup_engine_until_it_is_used():
     assert loaded <= {
         *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
         *("file_operations", "space_operations"),
-        *("caches", "destinations", "dispatcher", "folder_disks", "pending_listings", "priorities"),
+        *("caches", "destinations", "dispatcher", "priorities", "retention"),
+        *("api", "schedule", "sources"),  # their packages
         *("errors", "repository", "backend"),  # the error classes
     }
 

@@ -14,17 +14,17 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers.block import snapshot_hold
 from garage_lite.server.doctor import OfflineNode, examine_node
-from garage_lite.services.backup import source as source_module
-from garage_lite.services.backup import staging
-from garage_lite.services.backup.create import create
+from garage_lite.services.backup.create import staging
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import describe
+from garage_lite.services.backup.opening.connect import describe
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
-from garage_lite.services.backup.source import stopped_node
+from garage_lite.services.backup.sources import source as source_module
+from garage_lite.services.backup.sources.source import stopped_node
 from tests.core.store.world import Bytes
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (

@@ -11,14 +11,16 @@ from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.workers.runtime.job import JobState
-from garage_lite.services.backup import browsing, file_restore, operations
-from garage_lite.services.backup.export_source import backup_source
-from garage_lite.services.backup.file_job import NodeFileRestore
+from garage_lite.services.backup.api import operations
+from garage_lite.services.backup.files import browsing
+from garage_lite.services.backup.files import restore as file_restore
+from garage_lite.services.backup.files.export_source import backup_source
+from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
-from garage_lite.services.backup.pending_listings import PendingListings
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
+from garage_lite.services.backup.service import PendingListings
 from garage_lite.services.export.exporter import Exporter
 from garage_lite.services.export.folder import open_folder
 from tests.services.backup.file_jobs import jobs_of, start
@@ -209,7 +211,7 @@ async def test_small_files_are_received_together_and_only_their_rows_are_read(
         assert link.received < 500_000 and link.requests < 10
         read, read_chunk = [], tables.read_chunk
         monkeypatch.setattr(
-            "garage_lite.services.backup.salvage.read_chunk",
+            "garage_lite.services.backup.restore.salvage.read_chunk",
             lambda blobs, chunk: read.append(chunk) or read_chunk(blobs, chunk),
         )
         await (await start(running, target, prefix="0/77")).job.wait()

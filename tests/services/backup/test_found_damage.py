@@ -12,7 +12,7 @@ from garage_lite.core.health.backups import BackupRecord, BackupSchedule, Damage
 from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
 from garage_lite.core.health.events import new_events, still_open
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
-from garage_lite.services.backup.remote import SourceServer
+from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.blobs import Blobs
 from tests.services.backup.file_jobs import start

@@ -6,12 +6,12 @@ import errno
 import pytest
 
 from garage_lite.services.backup import generations
-from garage_lite.services.backup.caches import node_caches
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack
 from garage_lite.services.backup.repository.backend import ROOT, ROOT_COPY, DestinationFull
+from garage_lite.services.backup.repository.caches import node_caches
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from tests.services.backup.packs import Offsite
 from tests.services.backup.round_trip import simulated

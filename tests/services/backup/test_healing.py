@@ -10,8 +10,8 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.health.conditions import FROM_BACKUP
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.workers.block.resync import failed_entries
-from garage_lite.services.backup.healing import PAUSE_US_MAX, PAUSE_US_MIN, Healer, pause_us
 from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.restore.healing import PAUSE_US_MAX, PAUSE_US_MIN, Healer, pause_us
 from tests.services.backup.machine import BUCKET
 from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, simulated

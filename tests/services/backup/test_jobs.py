@@ -11,12 +11,13 @@ from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
 from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import _adds_news
 from garage_lite.core.limits import BACKUP_JOBS_MAX
-from garage_lite.services.backup import priorities, remote
-from garage_lite.services.backup.create import create
+from garage_lite.services.backup.api import remote
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.errors import BackupInUse
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
+from garage_lite.services.backup.schedule import priorities
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.rpc import Client
 from tests.services.backup.schedules import (

@@ -9,12 +9,12 @@ import pytest
 
 from garage_lite.core.errors import CallerError, InvalidArgument
 from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
-from garage_lite.services.backup.continuing import scheduled_address
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.passphrase_change import change_without_node, visitor
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, encode_root, parse_root
+from garage_lite.services.backup.restore.filling import scheduled_address
+from garage_lite.services.backup.schedule.passphrase_change import change_without_node, visitor
 from garage_lite.services.backup.secret_file import Secrets
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (

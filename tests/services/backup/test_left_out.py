@@ -7,10 +7,10 @@ from garage_lite.core.health.backups import BackupRecord, GoodBackup, ScheduleOp
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.services.backup.browsing import list_folder
-from garage_lite.services.backup.export_source import backup_source
+from garage_lite.services.backup.files.browsing import list_folder
+from garage_lite.services.backup.files.export_source import backup_source
 from garage_lite.services.backup.left_out import BucketChanges, Named, choose, left_out_of
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.export.source import ExportFailed
 from tests.core.store.world import Bytes

@@ -9,13 +9,13 @@ from garage_lite.core.health import backups
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
 from garage_lite.core.tasks import in_background
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
-from garage_lite.services.backup.restore import restore
-from garage_lite.services.backup.source import stopped_node
+from garage_lite.services.backup.restore.destination import Destination
+from garage_lite.services.backup.restore.run import restore
+from garage_lite.services.backup.sources.source import stopped_node
 from garage_lite.services.friends.hosting import prepare_bucket
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (

@@ -13,8 +13,8 @@ from garage_lite.core.lsm.manifest import FORMAT, decode_manifest
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.server.doctor import OfflineNode, examine_node
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.source import stopped_node
+from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.sources.source import stopped_node
 from tests.services.backup.round_trip import OBJECTS, first_block, simulated
 from tests.services.backup.world import BLOCK_BYTES, LOCATION, SimHost, content, ignore
 

@@ -9,14 +9,15 @@ from garage_lite.core.health.losses import LossKind
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table, object_name_of
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.services.backup import browsing, restore
 from garage_lite.services.backup.contents import TABLES
-from garage_lite.services.backup.export_source import backup_source
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.files import browsing
+from garage_lite.services.backup.files.export_source import backup_source
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import tables
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.pack import path_of
-from garage_lite.services.backup.restore import DataMissing
+from garage_lite.services.backup.restore import run as restore
+from garage_lite.services.backup.restore.run import DataMissing
 from garage_lite.services.export.source import Unreadable, entries
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import doctor, put, read, rows_of, write_varied
@@ -112,7 +113,7 @@ async def test_a_lost_chunk_of_objects_costs_only_its_range_which_is_named():
 @pytest.mark.tier("medium")
 @simulated
 async def test_each_object_without_its_block_list_is_named(monkeypatch):
-    monkeypatch.setattr("garage_lite.services.backup.restore_report.SHOWN_MAX", 3)
+    monkeypatch.setattr("garage_lite.services.backup.restore.report.SHOWN_MAX", 3)
     other = (await with_photos()).new_machine()
     await lose(other, (await chunks_of(other, Table.PAGE))[0].base)
     found = (await exported(other))[0]

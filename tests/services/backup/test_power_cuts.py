@@ -13,10 +13,10 @@ from blake3 import blake3
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.node import RESTORE_MARKER
-from garage_lite.services.backup import create
+from garage_lite.services.backup.create import run as create
 from garage_lite.services.backup.generations import set_retention, settings_of
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, WrongPassphrase
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention

@@ -5,7 +5,7 @@ import pytest
 from garage_lite.cli.local.backup_output import progress_text
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import BACKUP_JOBS_MAX
-from garage_lite.services.backup.priorities import (
+from garage_lite.services.backup.schedule.priorities import (
     CHECK_WAIT_SECONDS,
     STALL_SECONDS,
     TURN_SECONDS,

@@ -8,14 +8,14 @@ import pytest
 from garage_lite.cli.local.backup_schedule import _state_rows
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import BACKUP_JOBS_MAX, MIB
+from garage_lite.services.backup.check.verify import verify
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.priorities import Claim, Kind, Obstacle, obstacle_of
 from garage_lite.services.backup.read_progress import counting_reads
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import ROOT, BackupFailed
 from garage_lite.services.backup.repository.traffic import Transfer, observing
+from garage_lite.services.backup.schedule.priorities import Claim, Kind, Obstacle, obstacle_of
 from garage_lite.services.backup.time_left import Meter
-from garage_lite.services.backup.verify import verify
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     DAY,

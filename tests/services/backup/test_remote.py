@@ -3,8 +3,8 @@
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.services.backup import remote
-from garage_lite.services.backup.create import create
+from garage_lite.services.backup.api import remote
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.repository.backend import BackupFailed
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
 from tests.services.backup.rpc import Client, serving

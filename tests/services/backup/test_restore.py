@@ -12,7 +12,7 @@ from garage_lite.core.health.losses import LossKind
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.restore import DataMissing
+from garage_lite.services.backup.restore.run import DataMissing
 from tests.services.backup.packs import Offsite, damage, pack_with
 from tests.services.backup.round_trip import OBJECTS, backed_up, restored, simulated
 from tests.services.backup.varied_data import (

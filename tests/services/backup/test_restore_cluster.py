@@ -16,11 +16,15 @@ from garage_lite.core.model.object_lock.configuration import DefaultRetention, L
 from garage_lite.core.model.vault import VAULT_RULE
 from garage_lite.core.net.rpc.identity import load_node_key
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.destination import Destination, for_new_cluster, plan_restore
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.running import node_source
+from garage_lite.services.backup.restore.destination import (
+    Destination,
+    for_new_cluster,
+    plan_restore,
+)
+from garage_lite.services.backup.sources.running import node_source
 from tests.cluster.processes import process_cluster
 from tests.services.backup.machine import SECONDS_MAX, command
 from tests.services.backup.round_trip import simulated

@@ -11,9 +11,9 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
-from garage_lite.services.backup import browsing
-from garage_lite.services.backup.file_restore import FileRequest, FileRestoreJob
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.files import browsing
+from garage_lite.services.backup.files.restore import FileRequest, FileRestoreJob
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import tables
 from tests.services.backup.machine import BUCKET, examples
 from tests.services.backup.packs import damage

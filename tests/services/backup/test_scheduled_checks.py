@@ -10,11 +10,11 @@ from garage_lite.core.health import backups
 from garage_lite.core.health.backups import INCOMPLETE, FailedRun, ScheduleOptions
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.tasks import in_background
-from garage_lite.services.backup import runner
+from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
-from garage_lite.services.backup.remote import SourceServer
 from garage_lite.services.backup.repository import keys, pack
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
+from garage_lite.services.backup.schedule import runner
 from tests.services.backup.repository.memory import Memory
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content

@@ -7,9 +7,9 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.services.backup import create
+from garage_lite.services.backup.create import run as create
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune, prune_schedule
 from garage_lite.services.backup.repository.retention import Retention
 from tests.services.backup.independent_reader import Reader

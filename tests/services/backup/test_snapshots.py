@@ -10,13 +10,14 @@ from garage_lite.core.disk.lsm import store as lsm_store
 from garage_lite.core.health.backups import BackupSchedule
 from garage_lite.core.limits import BACKUP_BORROWED_BYTES
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
-from garage_lite.services.backup import copying, remote
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.opening import open_repository
+from garage_lite.services.backup.api import remote
+from garage_lite.services.backup.create import copying
+from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.running import node_source
-from garage_lite.services.backup.snapshot import discard_snapshot
-from garage_lite.services.backup.source import AFTER_ALL_BLOCKS
+from garage_lite.services.backup.sources.running import node_source
+from garage_lite.services.backup.sources.snapshot import discard_snapshot
+from garage_lite.services.backup.sources.source import AFTER_ALL_BLOCKS
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
 from tests.services.backup.rpc import Client, serving
 from tests.services.backup.world import (

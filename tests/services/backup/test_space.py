@@ -6,10 +6,10 @@ import random
 import pytest
 
 from garage_lite.core.health.backups import ScheduleOptions
-from garage_lite.services.backup import space
+from garage_lite.services.backup.create import run
 from garage_lite.services.backup.repository.backend import DestinationFull
 from garage_lite.services.backup.repository.retention import Retention
-from garage_lite.services.backup.sizes import space_factor
+from garage_lite.services.backup.schedule.sizes import space_factor
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import DAY, HOUR, run_all, serving
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
@@ -56,8 +56,8 @@ async def test_a_disk_that_is_too_small_is_never_filled(monkeypatch):
 @pytest.mark.parametrize("sample", [16, 128])
 @simulated
 async def test_blocks_of_unknown_size_are_sampled(monkeypatch, sample):
-    monkeypatch.setattr(space, "stored_size_in", lambda position: None)
-    monkeypatch.setattr(space, "SAMPLE_BLOCKS", sample)
+    monkeypatch.setattr(run, "stored_size_in", lambda position: None)
+    monkeypatch.setattr(run, "SAMPLE_BLOCKS", sample)
     host = SimHost()
     small_disk(monkeypatch, host, 8 * BLOCK_BYTES)
     async with host.running() as node:
@@ -72,8 +72,8 @@ async def test_blocks_of_unknown_size_are_sampled(monkeypatch, sample):
 def test_a_sample_does_not_overestimate(compressible):
     chance = random.Random(1)
     for _ in range(20):
-        sample = [float(chance.random() >= compressible) for _ in range(space.SAMPLE_BLOCKS)]
-        assert 0.7 - compressible - 0.1 < space.lowest_mean(sample) <= 1 - compressible
+        sample = [float(chance.random() >= compressible) for _ in range(run.SAMPLE_BLOCKS)]
+        assert 0.7 - compressible - 0.1 < run.lowest_mean(sample) <= 1 - compressible
 
 
 def test_the_advice_follows_the_history():

@@ -16,15 +16,15 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, 
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
-from garage_lite.services.backup.create import create
-from garage_lite.services.backup.destination import Destination
+from garage_lite.services.backup.check.verify import verify
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.host import Host, is_trial_restore
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import describe, open_repository
+from garage_lite.services.backup.opening.connect import describe, open_repository
 from garage_lite.services.backup.repository.pack import path_of
-from garage_lite.services.backup.restore import restore
+from garage_lite.services.backup.restore.destination import Destination
+from garage_lite.services.backup.restore.run import restore
 from garage_lite.services.backup.service import BackupService
-from garage_lite.services.backup.verify import verify
 from tests.core.store.world import Bytes
 from tests.sim.cases.contents import content_of
 from tests.sim.harness.files import SimFiles

@@ -5,7 +5,7 @@ from collections import Counter
 
 from garage_lite.core.health.backups import pass_days
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import describe
+from garage_lite.services.backup.opening.connect import describe
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.friends.recovery import recover
 from tests.services.backup.world import FOLDER, SimHost

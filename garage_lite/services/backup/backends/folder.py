@@ -25,10 +25,10 @@ from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, OpenMode
-from garage_lite.services.backup import readers
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
+from garage_lite.services.backup.repository import readers
 from garage_lite.services.backup.repository.backend import (
     KEY_FILE,
     BackupDamaged,

@@ -6,6 +6,7 @@
     retention   decides which generations to keep
     backend     what a destination must be able to do
     scratch     a job's temporary database, for what does not fit in memory
+    caches      where a node keeps the cache of each backup
     cache       what a node keeps of a backup between jobs
     index       the cached list of files and blobs
     buffers     divides the memory for packs and read-ahead among jobs
@@ -13,6 +14,7 @@
     blobs       reads and adds blobs
     tables      stores tables of rows in blobs, as changes to the previous generation
     second_copies  keeps each metadata blob in two packs
+    readers     keeps pruning from removing what is being read
     prune       removes the blobs that no generation needs
     prune_schedule decides when a backup is due for that
 

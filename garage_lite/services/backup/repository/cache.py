@@ -23,7 +23,13 @@ from nacl.exceptions import CryptoError
 from nacl.secret import SecretBox
 
 from garage_lite.core.limits import BACKUP_CACHE_BYTES, KIB, MIB
-from garage_lite.services.backup.caches import CacheFailed, CacheFile, Caches, Users, remove_cache
+from garage_lite.services.backup.repository.caches import (
+    CacheFailed,
+    CacheFile,
+    Caches,
+    Users,
+    remove_cache,
+)
 from garage_lite.services.backup.repository.scratch import Scratch, ScratchFailed, open_scratch
 
 log = logging.getLogger(__name__)

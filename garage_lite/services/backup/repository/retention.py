@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.backup import BackupRetention
 
 COUNT_MAX: Final = 400
 """The greatest value of each of a policy's numbers."""
@@ -63,3 +66,8 @@ def _chosen(times: Mapping[int, int], policy: Retention) -> set[int]:
             newest.setdefault(period_of(_EPOCH + datetime.timedelta(days)), at)
         keep.update(list(newest.values())[:count])
     return keep
+
+
+def retention_json(counts: Sequence[int]) -> BackupRetention:
+    last, daily, weekly, monthly = counts
+    return {"last": last, "daily": daily, "weekly": weekly, "monthly": monthly}

@@ -103,7 +103,7 @@ class Generation:
 
     @property
     def is_checkpoint(self) -> bool:
-        """Whether it stands for a first backup that has not finished; see `create.py`."""
+        """Whether it stands for a first backup that has not finished; see `create/run.py`."""
         return bool(self.history.get(CHECKPOINT))
 
     @property

@@ -9,16 +9,16 @@ from blake3 import blake3
 from garage_lite.core.block.format import plain_content
 from garage_lite.core.model.block_lists import BlockEntry, encode_page
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.services.backup import format1
+from garage_lite.services.backup.check.repair import Repair
+from garage_lite.services.backup.check.verify import verify
 from garage_lite.services.backup.generations import need_generations, prune_repository
 from garage_lite.services.backup.location import Claimant, Location
-from garage_lite.services.backup.opening import claim_repository, open_repository
-from garage_lite.services.backup.repair import Repair
+from garage_lite.services.backup.opening import format1
+from garage_lite.services.backup.opening.connect import claim_repository, open_repository
 from garage_lite.services.backup.repository.blobs import BlobWriter, stored_form
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.repository.root import Generation, Owner, Summary
 from garage_lite.services.backup.repository.tables import Manifest, write_manifest, write_table
-from garage_lite.services.backup.verify import verify
 
 FOLDER = "/usb/backup"
 PLAIN = Location(FOLDER)

@@ -7,9 +7,9 @@ from zlib import crc32
 import pytest
 from blake3 import blake3
 
-from garage_lite.services.backup import format1
 from garage_lite.services.backup.generations import set_retention, settings_of
-from garage_lite.services.backup.opening import claim_repository, describe, open_repository
+from garage_lite.services.backup.opening import format1
+from garage_lite.services.backup.opening.connect import claim_repository, describe, open_repository
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention

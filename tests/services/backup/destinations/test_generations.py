@@ -6,6 +6,7 @@ import errno
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.services.backup.check.verify import check_generation
 from garage_lite.services.backup.generations import (
     UNREADABLE_RUNS_MAX,
     DataMissing,
@@ -14,11 +15,10 @@ from garage_lite.services.backup.generations import (
     prune_repository,
     set_retention,
 )
-from garage_lite.services.backup.opening import claim_repository, describe, open_repository
+from garage_lite.services.backup.opening.connect import claim_repository, describe, open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
 from garage_lite.services.backup.repository.root import ROOT_COPY, Generation, Root, Summary
-from garage_lite.services.backup.verify import check_generation
 from tests.services.backup.destinations.backups import (
     ENCRYPTED,
     FOLDER,

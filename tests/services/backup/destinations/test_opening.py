@@ -7,17 +7,18 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.services.backup import mounts, readers
 from garage_lite.services.backup.backends import pacing
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, Seen, normal_address, split_s3_address
-from garage_lite.services.backup.opening import (
+from garage_lite.services.backup.opening.connect import (
     NoBackup,
     claim_repository,
     describe,
     open_repository,
 )
+from garage_lite.services.backup.opening.roots import newest_root
+from garage_lite.services.backup.repository import readers
 from garage_lite.services.backup.repository.backend import (
     KEY_FILE,
     BackupFailed,
@@ -27,7 +28,7 @@ from garage_lite.services.backup.repository.backend import (
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.retention import Retention
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, Owner, checksum_line
-from garage_lite.services.backup.roots import newest_root
+from garage_lite.services.backup.sources import mounts
 from tests.services.backup.destinations.backups import (
     ENCRYPTED,
     FOLDER,

@@ -7,11 +7,11 @@ import subprocess
 
 import pytest
 
-from garage_lite.services.backup.format1 import convert
 from garage_lite.services.backup.generations import format_utc
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
-from garage_lite.services.backup.opening import claim_repository, describe
+from garage_lite.services.backup.opening.connect import claim_repository, describe
+from garage_lite.services.backup.opening.format1 import convert
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed
 from tests.release.answers import changed_answers

@@ -7,11 +7,11 @@ import pytest
 from garage_lite.services.backup.backends import lease, s3
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
-from garage_lite.services.backup.opening import NoBackup, claim_repository, describe
-from garage_lite.services.backup.passphrase_change import change_without_node, visitor
+from garage_lite.services.backup.opening.connect import NoBackup, claim_repository, describe
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, DestinationFull
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
+from garage_lite.services.backup.schedule.passphrase_change import change_without_node, visitor
 from tests.services.backup.destinations.backups import (
     ME,
     OTHER,

@@ -6,12 +6,11 @@ from collections import Counter
 
 import pytest
 
-from garage_lite.services.backup import caches
-from garage_lite.services.backup.caches import Caches, Place, with_sound_cache
 from garage_lite.services.backup.repository import blobs as blobs_module
-from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository import caches, pack
 from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.cache import open_cache
+from garage_lite.services.backup.repository.caches import Caches, Place, with_sound_cache
 from garage_lite.services.backup.repository.pack import Kind
 from tests.services.backup.repository.memory import Memory, name_of, noise, simulated
 from tests.services.backup.world import SimHost

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
-from garage_lite.services.backup.settings import _without_sessions
+from garage_lite.services.backup.sources.settings import _without_sessions
 from garage_lite.web.console.auth.account import ACCOUNT_NAME, SESSIONS_NAME, NodeAccount
 from garage_lite.web.console.auth.sessions import (
     DAY_SECONDS,

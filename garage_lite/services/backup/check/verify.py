@@ -1,0 +1,335 @@
+"""Checks a backup against its hashes, in full or the next part of it. It needs no node.
+
+`walk.py` reads the files, and this module says what their damage means for the generations. Damage
+that a run can repair is noted in the destination. A run can only copy again what the node still
+has, so what older generations alone lack is reported apart, with advice, and is not noted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from garage_lite.core.disk.lsm.recovery import remove_snapshot
+from garage_lite.core.health.backups import OLDER_DAMAGE, DamagedGeneration, Progress
+from garage_lite.services.backup.check.verdicts import (
+    ABSENT_MAX,
+    NAMED_MAX,
+    Verdicts,
+    key_of,
+    load_verdicts,
+    save_verdicts,
+)
+from garage_lite.services.backup.check.verdicts import Damage as Damage
+from garage_lite.services.backup.check.walk import Meter, Resumable, Walk
+from garage_lite.services.backup.generations import mark, shown_time
+from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.location import Location
+from garage_lite.services.backup.opening import format1
+from garage_lite.services.backup.opening.connect import Repository, open_repository
+from garage_lite.services.backup.opening.damage_note import write_note
+from garage_lite.services.backup.read_progress import counting_reads
+from garage_lite.services.backup.repository import pack
+from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
+from garage_lite.services.backup.repository.blobs import NEEDED_COPIES, Blobs
+from garage_lite.services.backup.repository.index import id_of
+from garage_lite.services.backup.repository.root import Generation, Root
+from garage_lite.services.backup.repository.second_copies import has_lost_a_copy
+from garage_lite.services.backup.repository.tables import read_tables
+
+Report = Callable[[Progress], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Verified:
+    root: Root
+    damage: Damage
+    """The damage to the files and to the newest generation, which the next run repairs."""
+    older_damage: Damage
+    """The damage to all other generations."""
+    advice: list[str]
+    """Which older generations are damaged, and what can be done about them."""
+    is_noted: bool
+    """Whether the destination now tells the next run to repair the damage."""
+    problems: list[str]
+    """What the newest generation lacks, although its files may be intact."""
+    is_encrypted: bool
+    damaged: list[DamagedGeneration] | None
+    """The older generations that no run can repair. None if that shows only after the next run."""
+    kept_packs: list[bytes]
+    """The names of the damaged packs of which a generation lacks a blob."""
+
+
+async def verify(
+    host: Host, location: Location, report: Report, resumable: Resumable | None = None
+) -> Verified:
+    """Check every generation. Raises BackupFailed if there is no backup that can be checked.
+
+    The daily check reads only its share of the files, but finds all that are missing.
+    """
+    is_daily = resumable is not None and resumable.share is not None
+    async with open_repository(host, location) as repository:
+        root, blobs = repository.root, repository.blobs
+        with counting_reads(report) as counting:
+            walk = Walk(repository, meter := Meter(counting), resumable)
+            await walk.read()
+        losses = await blobs.scratch.run(blobs.index.losses)
+        verdicts = await load_verdicts(blobs, losses) if is_daily else Verdicts(losses)
+        unknown = [each for each in root.generations if key_of(each) not in verdicts.generations]
+        found = await _check_generations(repository, unknown, meter)
+        verdicts.generations.update(zip(map(key_of, unknown), found, strict=True))
+        newest, *older = (verdicts.generations[key_of(each)] for each in root.generations)
+        damage, older_damage = await _file_damage(repository, verdicts, newest)
+        if unknown and not damage.packs and await has_lost_a_copy(blobs, root):
+            damage.packs += 1
+            damage.name("a file with one of the two copies of the metadata is missing")
+        damage.add(newest)
+        for each in older:
+            older_damage.add(each)
+        if (damage.count or (older_damage.count and unknown)) and await _has_changed(repository):
+            raise BackupFailed(
+                f"A backup wrote to {location.address} during the verification. Verify it again."
+            )
+        has_read_all = not (is_daily or walk.is_resumed)
+        is_noted = bool(damage.count) and await _note_damage(blobs, has_read_all)
+        await save_verdicts(blobs, root, Verdicts(losses) if damage.count else verdicts)
+        generation = root.generations[0]
+        problems = generation.problems
+        if generation.format1 and not (problems or generation.history or damage.metadata):
+            problems = await _unsound_objects(repository, generation)
+        advice = _advice(root, older, is_repair_due=bool(newest.count))
+        is_encrypted = repository.keys.is_encrypting
+        await walk.finish()
+    damaged = [
+        DamagedGeneration(root.id, each.summary.made_ms, lacking.count)
+        for each, lacking in zip(root.generations[1:], older, strict=True)
+        if lacking.count
+    ]
+    lasting = None if newest.count else damaged
+    kept = verdicts.kept_packs
+    return Verified(
+        root, damage, older_damage, advice, is_noted, problems, is_encrypted, lasting, kept
+    )
+
+
+async def _has_changed(repository: Repository) -> bool:
+    """Readers do not lock an off-site backup, so a run may have pruned what was being read."""
+    if repository.folder is not None:
+        return False
+    scratch, listed = repository.blobs.scratch, 0
+    for directory in (pack.PACKS, pack.INDEXES):
+        async for files in repository.backend.files(directory):
+            for name in filter(None, (pack.name_in(path) for path, _ in files)):
+                if not await scratch.query("SELECT 1 FROM packs WHERE id = ?", id_of(name)):
+                    return True
+                listed += 1
+    ((loaded,),) = await scratch.query("SELECT count(*) FROM packs")
+    return listed != loaded or await repository.has_changed()
+
+
+def _consequence(damage: Damage) -> str:
+    if damage.is_manifest_lost:
+        return "can't be restored, because its metadata is damaged."
+    if damage.metadata:
+        return "lacks a part of its metadata. --partial names the gap and restores the rest."
+    return f"lacks data (blocks affected: {damage.blocks}). --partial restores the rest."
+
+
+def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
+    lines = [
+        f"{OLDER_DAMAGE} {shown_time(generation)} {_consequence(damage)}"
+        for generation, damage in zip(root.generations[1:], older, strict=True)
+        if damage.count
+    ]
+    if lines:
+        repair = (
+            "The next run repairs these as far as the node still has their data."
+            if is_repair_due
+            else "No run can repair these, because the node no longer has their data."
+        )
+        others = (
+            "The newest generation is damaged too."
+            if is_repair_due
+            else "All other generations are not affected."
+        )
+        lines.append(
+            f"{repair} If you have a copy of the backup, put its missing files back. Otherwise they"
+            " stay listed until the retention policy removes them; keeping fewer generations does"
+            f" that sooner. {others}"
+        )
+    return lines
+
+
+async def _note_damage(blobs: Blobs, has_read_all: bool) -> bool:
+    try:
+        await write_note(blobs, has_read_all=has_read_all)
+    except BackupFailed:  # the destination is read-only or full
+        return False
+    return True
+
+
+async def _file_damage(
+    repository: Repository, verdicts: Verdicts, newest: Damage
+) -> tuple[Damage, Damage]:
+    """Return the damaged files that a run replaces, and those that older generations keep."""
+    damage, older_damage = Damage(), Damage()
+    for name in repository.damaged_roots:
+        damage.indexes += 1
+        damage.name(f"{name} is damaged or missing")
+    if repository.blobs.is_index_damaged:
+        damage.indexes += 1
+        damage.name(f"a file in {pack.INDEXES}/ is damaged or altered")
+    suspects = await repository.blobs.scratch.query(
+        "SELECT kind, name FROM packs WHERE is_suspect AND kind < 2 LIMIT ?", NAMED_MAX
+    )
+    if any(name not in verdicts.kept_packs for _, name in suspects):
+        verdicts.kept_packs = await _kept_packs(repository, [name for _, name in suspects])
+    for kind, name in suspects:
+        affected = older_damage if name in verdicts.kept_packs and not newest.count else damage
+        affected.packs += 1
+        affected.name(f"{pack.path_of(kind, name)} is damaged or altered")
+    return damage, older_damage
+
+
+async def _kept_packs(repository: Repository, damaged: Sequence[bytes]) -> list[bytes]:
+    """Return those of the packs of which a generation lacks a blob.
+
+    Pruning replaces the others. It keeps such a pack, because a later read may succeed.
+    """
+    blobs = repository.blobs
+    await mark(repository, repository.root.generations)
+
+    def is_lacking(name: bytes) -> bool:
+        return any(
+            blobs.scratch.db.execute("SELECT 1 FROM needed WHERE blob = ?", [each.blob]).fetchone()
+            for each in pack.entries(blobs.index.contents(id_of(name))[1])
+            if not blobs.has(each.blob)
+        )
+
+    return [name for name in damaged if await blobs.scratch.run(is_lacking, name)]
+
+
+async def _check_generations(
+    repository: Repository, generations: Sequence[Generation], meter: Meter
+) -> list[Damage]:
+    """Return what each generation lacks. Usually one pass shows that none lacks anything."""
+    whole = [
+        each
+        for each in generations
+        if each.format1 is None and not (each.lost_blocks or each.is_checkpoint)
+    ]
+    blobs = repository.blobs
+    if whole and any((await mark(repository, whole), [True async for _ in blobs.absent()])):
+        whole = []
+    return [
+        Damage() if each in whole else await _lacking(repository, each, meter, read_packs=False)
+        for each in generations
+    ]
+
+
+async def check_generation(
+    repository: Repository, generation: Generation, report: Report
+) -> Damage:
+    """Read all that one generation needs, and leave that in the table `needed`.
+
+    Blocks that the node had lost do not count as damage. Raises BackupFailed.
+    """
+    with counting_reads(report) as counting:
+        meter = Meter(counting)
+        meter.total = generation.summary.blocks
+        meter.advance(0, 0)
+        return await _lacking(repository, generation, meter, read_packs=True)
+
+
+async def _lacking(
+    repository: Repository, generation: Generation, meter: Meter, *, read_packs: bool
+) -> Damage:
+    blobs, damage = repository.blobs, Damage()
+    for cause in (await mark(repository, [generation])).get(0, ()):
+        damage.metadata += 1
+        damage.name(cause)
+    metadata = await _metadata_blobs(blobs, generation)
+    damage.is_manifest_lost = bool(damage.metadata) and not metadata
+    if read_packs:
+        if generation.format1 is None:
+            ((size,),) = await blobs.scratch.query(f"SELECT total(length) FROM ({NEEDED_COPIES})")
+            meter.total_size = int(size)
+        async with blobs.read_needed() as batches:
+            async for batch in batches:
+                meter.advance(len(batch), sum(each.stored.size for each in batch if each.stored))
+                for blob in (each.name for each in batch if each.stored is None):
+                    damage.metadata += blob in metadata
+                    damage.blocks += blob not in metadata
+                    damage.name(await blobs.describe_damage(blob))
+    if generation.format1 is not None:
+        await _check_pieces(repository, generation, meter, damage)
+        damage.is_manifest_lost = bool(damage.metadata)
+        return damage
+    absent = 0
+    async for rows in blobs.absent():
+        lost = [blob for (blob,) in rows if blob in metadata]
+        absent += len(rows) - len(lost)
+        damage.absent = [*lost, *damage.absent, *(blob for (blob,) in rows)][:ABSENT_MAX]
+        damage.is_manifest_lost |= any(blob.hex() in generation.manifest for blob in lost)
+        if lost and not damage.metadata:
+            damage.metadata += 1
+            damage.name(f"a file in {pack.PACKS}/ that held metadata is missing or damaged")
+    if absent > generation.lost_blocks and not generation.is_checkpoint:
+        damage.blocks += absent - generation.lost_blocks
+        damage.name(f"a file in {pack.PACKS}/ that held blocks is missing or damaged")
+    return damage
+
+
+async def _metadata_blobs(blobs: Blobs, generation: Generation) -> set[bytes]:
+    """The set is empty if the manifest can't be read. `mark` reports that."""
+    if generation.format1 is None:
+        with contextlib.suppress(BackupDamaged, ValueError):
+            tables = (await read_tables(blobs, generation.manifest)).values()
+            chunks = {blob for chunks in tables for each in chunks for blob in each[1:] if blob}
+            return chunks | set(map(bytes.fromhex, generation.manifest))
+    return set()
+
+
+async def _check_pieces(
+    repository: Repository, generation: Generation, meter: Meter, damage: Damage
+) -> None:
+    """Read the files of format 1: the metadata, and the blocks that are in no pack."""
+    for pieces in format1.parts_of(generation).metadata.values():
+        for piece in pieces:
+            try:
+                meter.advance(0, len(await format1.read_metadata(repository, piece)))
+            except BackupDamaged as error:
+                damage.metadata += 1
+                damage.name(error.message)
+    async for rows in repository.blobs.absent():
+        for (block,) in rows:
+            try:
+                meter.advance(1, (await format1.read_block(repository, block)).size)
+            except BackupDamaged as error:
+                damage.blocks += 1
+                damage.name(error.message)
+
+
+async def _unsound_objects(repository: Repository, generation: Generation) -> list[str]:
+    """Check the rows of a backup that an older release made without checking them.
+
+    The metadata is read from a temporary copy, because its files are memory-mapped.
+    """
+    from garage_lite.services.backup.sources.source import Metadata
+
+    host = repository.host
+    parent = host.temporary_directory()
+    directory = f"{parent}/garage-lite-verify-{host.entropy.token(8).hex()}"
+    async with threads(1) as (run, stack):
+        try:
+            await run(host.files.make_directory, directory)
+            stack.callback(remove_snapshot, host.files, directory)
+            await format1.extract_metadata(repository, generation, host.files, directory)
+        except OSError as error:
+            raise BackupFailed(
+                f"An older version made this backup. Checking its objects needs a copy of its"
+                f" metadata in {parent}, which failed: {error.strerror}. Set TMPDIR to another"
+                " folder, or update the backup first."
+            ) from error
+        return await run(lambda: Metadata(host, directory, stack).unsound_objects())

@@ -1,0 +1,8 @@
+"""Browses, exports and restores single files of a backup.
+
+export_source  one bucket of a generation, as a source of objects
+browsing       lists the buckets, folders and objects of a generation
+copied_rows    copies the rows of some objects to a temporary database
+restore        the job that copies objects into the running node
+job            keeps that job going through pauses, outages and restarts
+"""

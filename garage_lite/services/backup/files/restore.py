@@ -1,0 +1,350 @@
+"""Copies the current objects of a backed-up bucket into a bucket of the running node, as a job.
+
+These are ordinary conditional writes, so quotas, default encryption, default retention and
+notifications apply, and it works in a cluster. Nothing is deleted. A copy keeps its ETag, by which
+a repeated job knows what is done. It gets the present time, so that a lifecycle rule does not
+expire it again at once.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager, aclosing, suppress
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from garage_lite.core.errors import (
+    CallerError,
+    InvalidArgument,
+    NoSuchBucket,
+    NoSuchKey,
+    PreconditionFailed,
+    QuotaExceeded,
+)
+from garage_lite.core.health.backups import Progress
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model import tags
+from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.ports import Buffer
+from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.core.store.objects.checksums import DigestSpec
+from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
+from garage_lite.core.store.restore_plan import RestoreWarning
+from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
+from garage_lite.services.backup.files.export_source import BackupExportSource, backup_source
+from garage_lite.services.backup.generations import choose, format_utc
+from garage_lite.services.backup.opening.connect import Repository
+from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
+from garage_lite.services.backup.repository.root import Generation
+from garage_lite.services.export.paths import key_text
+from garage_lite.services.export.source import (
+    PREFETCH_BYTES,
+    PREFETCH_OBJECTS,
+    DamagedEntry,
+    Entry,
+    ExportFailed,
+    NotSent,
+    Unreadable,
+    entries,
+    prefetched_bytes,
+)
+
+_CONCURRENT_OBJECTS: Final = 4
+_ATTEMPTS: Final = 5
+_SSE_C: Final = (
+    "it is encrypted with SSE-C; get it with `garage-lite export --from-backup --sse-c-key-file`"
+)
+
+
+class FileRequest(NamedTuple):
+    destination: str
+    to_ms: int | None
+    bucket: str
+    """The bucket's name or id in the backup."""
+    prefix: str
+    is_one_key: bool
+    overwrite: bool
+
+
+class _BackupBody:
+    """The content of an object in a backup, whose blocks are verified as they are read."""
+
+    digests: frozenset[DigestSpec] = frozenset()
+
+    def __init__(
+        self, version: ObjectVersion, chunks: AsyncIterator[Buffer], report: Callable[[int], None]
+    ) -> None:
+        self._report, self._read = report, 0
+        self.size, self._checksum, self._chunks = version.size, version.meta.checksum, chunks
+
+    async def read(self) -> bytes:
+        chunk = bytes(await anext(self._chunks, b""))
+        self._read += len(chunk)
+        self._report(self._read)
+        return chunk
+
+    def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
+        if size != self.size:
+            raise Unreadable(f"the backup has {size} of its {self.size} bytes")
+        return self._checksum
+
+
+@dataclass(slots=True)
+class Position:
+    """How far a job has come. Keys are in hex. Its counts are those of exactly these keys."""
+
+    backup: str = ""
+    made_ms: int | None = None
+    """The backup's id and the time of the generation, once it has been opened."""
+    after: str | None = None
+    """The last key that was begun."""
+    unfinished: list[str] = field(default_factory=list)
+    """The keys up to `after` that are not done."""
+    done_bytes: int = 0
+    total_bytes: int = 0
+    paused_ms: int | None = None
+    """A pause of the destination from before the job began, which does not apply to it."""
+    names_file: str | None = None
+    """The file that names all objects which were not restored, if there are any."""
+
+    def is_done(self, key: bytes) -> bool:
+        is_begun = self.after is not None and key.hex() <= self.after
+        return is_begun and key.hex() not in self.unfinished
+
+
+class FileRestoreJob(BucketJob):
+    """`examined` counts the objects in the backup."""
+
+    kind = "backup restore"
+    log = logging.getLogger(__name__)
+    busy_message = "A restore from a backup into this bucket is running."
+    is_cooperative = False
+
+    def __init__(
+        self,
+        services: JobServices,
+        target: BucketId,
+        request: FileRequest,
+        open_backup: Callable[[], AbstractAsyncContextManager[Repository]],
+    ) -> None:
+        super().__init__(services, target, request._asdict(), preview=False)
+        self.request, self._open_backup = request, open_backup
+        self.position = Position()
+        self.on_progress: Callable[[Progress], None] = lambda _: None
+        self._reading: dict[bytes, int] = {}
+        self.skipped: list[str] = []
+        """A line for each object that was not restored, until `_save_skipped` takes them."""
+        for action in ("restored", "kept", "notSent"):
+            self._tally(action)
+
+    def progress(self) -> str:
+        return f"{format_count(self.report.examined, 'object')} examined"
+
+    def summary(self) -> str:
+        return f"{self._tally('restored').count} restored, {self._tally('kept').count} kept"
+
+    def saved_position(self) -> dict[str, Any]:
+        return asdict(self.position)
+
+    @property
+    def amounts(self) -> Progress:
+        size = self.position.done_bytes + sum(self._reading.values())
+        return Progress("restore", size=size, total_size=self.position.total_bytes)
+
+    async def _save_skipped(self) -> None:
+        self.skipped.clear()
+
+    def _generation(self, repository: Repository) -> Generation:
+        position, root, address = self.position, repository.root, self.request.destination
+        if position.made_ms is None:
+            generation = choose(root, at_ms=self.request.to_ms, partial=True)
+            position.backup, position.made_ms = root.id, generation.summary.made_ms
+            return generation
+        # A backup of format 1 gets its id when it is converted.
+        if position.backup not in ("", root.id) and repository.location.is_folder:
+            raise DestinationUnreachable(
+                f"{address} now holds another backup. Connect the disk that was there before."
+            )
+        for generation in root.generations:
+            if generation.summary.made_ms == position.made_ms:
+                return generation
+        raise BackupFailed(
+            f"{address} no longer has the generation from {format_utc(position.made_ms)}, with"
+            " which this restore began. Restore from another one; what is restored stays."
+        )
+
+    async def run(self) -> None:
+        """Continue from the position."""
+        request, position = self.request, self.position
+        first = min(position.unfinished, default=position.after)
+        try:
+            async with (
+                self._open_backup() as repository,
+                backup_source(
+                    repository,
+                    self._generation(repository),
+                    request.bucket,
+                    ClusterKeys(),
+                    request.prefix.encode(),
+                    request.is_one_key,
+                    None if first is None else bytes.fromhex(first),
+                ) as source,
+            ):
+                self._warn("damaged", source.lost_objects)
+                self._warn("incomplete", [*source.bucket.damage, *source.bucket.warnings])
+                await self._restore_all(source)
+        except ExportFailed as error:
+            raise BackupFailed(str(error)) from error
+        if any(each.code == "damaged" for each in self.report.warnings):
+            raise BackupFailed(
+                "A part of the backup's list of objects can't be read. Everything else was"
+                " examined. An earlier generation may have the rest."
+            )
+        if request.is_one_key and not self.report.examined:
+            raise InvalidArgument(f"This generation has no object with the key {request.prefix}.")
+        if request.prefix and not self.report.examined:
+            raise InvalidArgument(
+                f"This generation has no object with a key that starts with {request.prefix}."
+            )
+
+    def _warn(self, code: str, messages: Iterable[str]) -> None:
+        warnings = self.report.warnings
+        for message in messages:
+            if all(message != each.message for each in warnings):
+                warnings += [RestoreWarning(code, message)] * (len(warnings) < FAILURES_MAX)
+                self.skipped += [message] * (code == "damaged")
+
+    def _fail(self, key: bytes, reason: str) -> None:
+        self.report.add_failure(key, reason)
+        self.skipped.append(f"{key_text(key)}: {reason}")
+
+    async def _remaining(
+        self, source: BackupExportSource
+    ) -> AsyncGenerator[Entry | DamagedEntry, None]:
+        """Yield one entry for each key that is not done, and whose object exists or may exist."""
+        last = None
+        async with aclosing(entries(source)) as listed:
+            async for entry in listed:
+                is_first, last = entry.key != last, entry.key
+                has_data = isinstance(entry, DamagedEntry) or entry.version.has_data
+                if is_first and has_data and not self.position.is_done(entry.key):
+                    yield entry
+
+    async def _restore_all(self, source: BackupExportSource) -> None:
+        total = self.position.done_bytes
+        async for entry in self._remaining(source):
+            total += _size_of(entry)
+        self.position.total_bytes = total
+        await self.job.checkpoint()
+        self.on_progress(self.amounts)
+        batch, size = deque[Entry | DamagedEntry](), 0
+        async with aclosing(self._remaining(source)) as listed:
+            async for entry in listed:
+                batch.append(entry)
+                size += prefetched_bytes(entry.version) if isinstance(entry, Entry) else 0
+                if len(batch) >= PREFETCH_OBJECTS or size >= PREFETCH_BYTES:
+                    await self._restore_batch(source, batch)
+                    size = 0
+        await self._restore_batch(source, batch)
+
+    async def _restore_batch(
+        self, source: BackupExportSource, batch: deque[Entry | DamagedEntry]
+    ) -> None:
+        small = deque(e for e in batch if isinstance(e, Entry) and prefetched_bytes(e.version))
+        needed, position = list[Entry](), self.position
+
+        async def compare() -> None:
+            while small:
+                entry = small.popleft()
+                current = await self._step(partial(self._current, entry.key), _ATTEMPTS)
+                is_same = current is not None and current.etag_text == entry.version.etag_text
+                if current is None or (self.request.overwrite and not is_same):
+                    needed.append(entry)
+
+        async def work() -> None:
+            while batch:
+                entry = batch.popleft()
+                key = entry.key.hex()
+                position.after = max(key, position.after or "")
+                position.unfinished += [key] * (key not in position.unfinished)
+                try:
+                    await self._restore(source, entry)
+                finally:
+                    self._reading.pop(entry.key, None)
+                position.unfinished.remove(key)
+                position.done_bytes += _size_of(entry)
+                self.report.examined += 1
+                self.on_progress(self.amounts)
+
+        await gather_or_cancel(compare() for _ in range(_CONCURRENT_OBJECTS))
+        await source.prefetch(needed)
+        await gather_or_cancel(work() for _ in range(_CONCURRENT_OBJECTS))
+        await self._save_skipped()
+
+    async def _current(self, key: bytes) -> ObjectVersion | None:
+        with suppress(NoSuchKey):
+            return await self._services.objects.head(self.bucket, key)
+        return None
+
+    def _note_read(self, key: bytes, size: int) -> None:
+        self._reading[key] = size
+        self.on_progress(self.amounts)
+
+    async def _restore(self, source: BackupExportSource, entry: Entry | DamagedEntry) -> None:
+        """Restore one object, or report why not. Raises the errors that would recur for all."""
+        if isinstance(entry, DamagedEntry):
+            return self._fail(entry.key, entry.reason)
+        try:
+            await self._step(lambda: self._copy(source, entry), _ATTEMPTS)
+        except (PreconditionFailed, NoSuchKey):
+            self._fail(entry.key, "a client changed it during the restore")
+        except (NoSuchBucket, QuotaExceeded):
+            raise
+        except CallerError as error:
+            self._fail(entry.key, error.message)
+        except NotSent as error:
+            self.report.failed += 1
+            self._tally("notSent").add(entry.key, entry.version.size)
+            self.skipped.append(f"{key_text(entry.key)}: {error}")
+        except Unreadable as error:
+            self._fail(entry.key, str(error))
+
+    async def _copy(self, source: BackupExportSource, entry: Entry) -> None:
+        services, (key, saved) = self._services, entry[:2]
+        current, is_doubtful = await self._current(key), source.may_be_outdated(entry)
+        if current is not None and current.etag_text == saved.etag_text:
+            self.report.unchanged += 1
+            return
+        if current is not None and not self.request.overwrite:
+            self._tally("kept").add(key, current.size)
+            return
+        if current is not None and is_doubtful:
+            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
+        if saved.meta.needs_customer_key:
+            raise Unreadable(_SSE_C)
+        chunks = (await source.read(entry, False, None)).chunks
+        assert isinstance(chunks, AsyncGenerator)
+        request = PutRequest(
+            services.catalog.bucket_by_id(self.bucket),
+            key,
+            _BackupBody(saved, chunks, partial(self._note_read, key)),
+            saved.meta.headers,
+            guard=WriteCondition(if_version=current) if current else WriteCondition("*"),
+            attributes=tags.initial_attributes(tags.from_attributes(saved.attributes)),
+            sse_s3=saved.meta.encryption is not None,
+            origin=ImportOrigin(services.clock.now_ms(), (saved.etag, saved.parts)),
+        )
+        async with aclosing(chunks):
+            await services.objects.put(request)
+        self._tally("restored").add(key, saved.size)
+        if is_doubtful:
+            self.skipped.append(f"{key_text(key)}: restored, but it may be out of date or deleted")
+
+
+def _size_of(entry: Entry | DamagedEntry) -> int:
+    return entry.version.size if isinstance(entry, Entry) else 0

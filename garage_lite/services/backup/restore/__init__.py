@@ -1,0 +1,11 @@
+"""Restores a whole node, its lost blocks or its cluster keys from a backup.
+
+run          checks a backup and an empty node, and restores the one into the other
+destination  decides where a restore puts the node and its settings
+filling      writes a generation into the stores of that node
+salvage      reads what is left of damaged tables
+survey       finds what a generation lacks, and selects the rows to restore
+report       names all that a partial restore lacks
+healing      replaces the lost blocks of a single node from its backups
+saved_keys   reads the cluster keys from backups, for an import
+"""
