@@ -8,6 +8,9 @@ and the power cut there. A power cut has these effects:
 - If a directory was not synced, each creation, rename or removal of an entry in it is kept or lost
   independently. A rename is one change. A rename between two directories may leave both names, but
   never neither.
+
+A file is freed when nothing refers to it: no handle, no cached or durable name, and no unsynced
+change of a directory, from which a power cut could bring it back.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ import random
 import zlib
 from dataclasses import dataclass, field
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 SECTOR_BYTES: Final = 512
 PAGE_BYTES: Final = 4096
@@ -106,7 +110,7 @@ class Disk:
 
     def __init__(self) -> None:
         self.root = Directory()
-        self.inodes: dict[int, Inode] = {}
+        self.inodes: WeakValueDictionary[int, Inode] = WeakValueDictionary()
         self._next = 1
         self._named: list[Inode] | None = None
         """The files that have a name, or None if a name has changed since they were listed."""
@@ -136,6 +140,11 @@ class Disk:
         if not isinstance(found, Inode):
             raise IsADirectoryError(errno.EISDIR, "is a directory", path)
         return found
+
+    def _inode(self, number: int) -> Inode:
+        """A replay has no handles, so it may write to a freed file. Nothing can read that again."""
+        assert number < self._next
+        return self.inodes.get(number) or Inode(number)
 
     def place(self, path: str) -> tuple[Directory, str]:
         parent, _, name = path.rstrip("/").rpartition("/")
@@ -180,7 +189,7 @@ class Disk:
         parent.change({name: Directory()})
 
     def do_write(self, number: int, offset: int, data: bytes) -> None:
-        inode = self.inodes[number]
+        inode = self._inode(number)
         _apply_write(inode.content, offset, data)
         inode.pending.append((offset, data))
         if inode.holes:
@@ -188,30 +197,30 @@ class Disk:
 
     def do_punch(self, number: int, offset: int, length: int) -> None:
         """Like any write, a hole may be lost in part if it is not synced."""
-        inode = self.inodes[number]
+        inode = self._inode(number)
         end = min(offset + length, len(inode.content))
         if offset < end:
             self.do_write(number, offset, bytes(end - offset))
             inode.holes.update(range(-(-offset // PAGE_BYTES), end // PAGE_BYTES))
 
     def do_truncate(self, number: int, size: int) -> None:
-        inode = self.inodes[number]
+        inode = self._inode(number)
         _apply_truncate(inode.content, size)
         inode.pending.append(size)
         inode.holes = {page for page in inode.holes if page < size // PAGE_BYTES}
 
     def do_sync(self, number: int) -> None:
-        inode = self.inodes[number]
+        inode = self._inode(number)
         _apply_sectors(inode.durable, inode.pending, None)
         inode.pending.clear()
 
     def do_lose(self, number: int) -> None:
         """Model a failed sync: the pending writes are marked clean and never reach the disk."""
-        self.inodes[number].pending.clear()
+        self._inode(number).pending.clear()
 
     def do_uncache(self, number: int, offset: int, length: int) -> None:
         """Read a range, or with length 0 the rest of the file, from the disk again."""
-        inode = self.inodes[number]
+        inode = self._inode(number)
         end = min(offset + length, len(inode.content)) if length else len(inode.content)
         inode.content[offset:end] = inode.durable[offset:end].ljust(end - offset, b"\0")
 
@@ -248,7 +257,11 @@ class Disk:
     # --- power cuts
 
     def copy(self) -> Disk:
-        return copy.deepcopy(self)
+        after = Disk()
+        after._next = self._next
+        after.root, inodes = copy.deepcopy((self.root, dict(self.inodes)))
+        after.inodes.update(inodes)
+        return after
 
     def cut(self, chance: random.Random | None, keep: float) -> Disk:
         """Return the disk as it is after a power cut.
@@ -261,7 +274,7 @@ class Disk:
         made: dict[int, Inode] = {}
         decided: dict[Change, bool] = {}
         after.root = self._cut_directory(self.root, chance, keep, made, decided)
-        after.inodes = made
+        after.inodes.update(made)
         return after
 
     def _cut_directory(

@@ -129,7 +129,8 @@ class SimFiles:
         self.has_holes = True
         self.is_btrfs = False
         """Only what the node is told. Holes still free their space."""
-        self._base = self.disk.copy()
+        self._base: Disk | None = self.disk.copy()
+        """The disk before the first operation of the journal."""
         self._fault: Fault | None = None
         self._spoilt: list[tuple[int, int]] = []
 
@@ -189,10 +190,25 @@ class SimFiles:
     def _disk_at(self, point: int | None) -> Disk:
         if point is None or point >= len(self.journal):
             return self.disk
-        disk = self._base.copy()
+        disk = self._copy_of_base()
         for operation in self.journal[:point]:
             disk.apply(operation)
         return disk
+
+    def _copy_of_base(self) -> Disk:
+        assert self._base is not None, "the journal was dropped"
+        return self._base.copy()
+
+    def drop_journal(self) -> None:
+        """Free the journal, which holds every byte written. No earlier state can be replayed."""
+        self.journal.clear()
+        self._base = None
+
+    def discard(self) -> None:
+        """Free the disk of a killed process, whose tasks refer to it until the simulation ends."""
+        self.drop_journal()
+        for inode in self.disk.inodes.values():
+            inode.content, inode.durable, inode.pending = bytearray(), bytearray(), []
 
     def marks(self, point: int) -> list[Any]:
         return [arguments[0] for name, arguments in self.journal[:point] if name == "mark"]
@@ -203,7 +219,7 @@ class SimFiles:
         Each operation gives one state with all unsynced changes lost, one with all kept, and
         `variants` random mixtures.
         """
-        disk = self._base.copy()
+        disk = self._copy_of_base()
         marks: list[Any] = []
         for point, operation in enumerate(self.journal, 1):
             disk.apply(operation)

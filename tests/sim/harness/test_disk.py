@@ -37,6 +37,58 @@ def test_a_name_needs_its_directory_synced_and_content_its_file() -> None:
     assert left(files, 1.0) == {"/named": b"1", "/unnamed": b"2"}
 
 
+def test_a_deleted_file_is_freed_when_no_power_cut_can_bring_it_back() -> None:
+    files = SimFiles()
+    write(files, "/a", b"1")
+    files.sync_directory("/")
+    files.remove("/a")
+    assert left(files, 0.0) == left(files.copy(), 0.0) == {"/a": b"1"}
+    files.sync_directory("/")
+    assert not files.disk.inodes and not files.copy().disk.inodes
+    assert left(files.copy(point=len(files.journal) - 1), 0.0) == {"/a": b"1"}
+
+
+def test_a_file_that_only_an_unsynced_change_names_is_kept() -> None:
+    files = SimFiles()
+    write(files, "/a", b"1")
+    files.remove("/a")
+    assert {"/a": b"1"} in [left(files, 0.5, seed) for seed in range(20)]
+
+
+def test_a_replaced_file_is_freed_with_its_last_name() -> None:
+    files = SimFiles()
+    write(files, "/a", b"old")
+    files.link("/a", "/link")
+    write(files, "/b", b"new")
+    files.rename("/b", "/a")
+    files.sync_directory("/")
+    assert left(files, 0.0) == {"/a": b"new", "/link": b"old"}
+    files.remove("/link")
+    files.sync_directory("/")
+    assert [inode.content for inode in files.disk.inodes.values()] == [b"new"]
+
+
+def test_a_handle_keeps_a_deleted_file_and_its_writes_can_be_replayed() -> None:
+    files = SimFiles()
+    file = files.open("/a", OpenMode.CREATE)
+    files.remove("/a")
+    files.sync_directory("/")
+    file.write_at(0, [b"late"])
+    file.sync()
+    assert file.read_at(0, 4) == b"late"
+    del file
+    assert not files.disk.inodes
+    assert [crash.files.paths() for crash in files.crashes(0, 0) if crash.point > 2] == [[]] * 6
+
+
+def test_a_copy_writes_to_its_own_files() -> None:
+    files = SimFiles()
+    write(files, "/a", b"1")
+    other = files.copy()
+    other.open("/a", OpenMode.UPDATE).write_at(0, [b"2"])
+    assert (left(files, 1.0), left(other, 1.0)) == ({"/a": b"1"}, {"/a": b"2"})
+
+
 def test_unsynced_writes_are_torn_at_sectors_and_reordered() -> None:
     files = SimFiles()
     write(files, "/a", bytes(4096))

@@ -100,6 +100,7 @@ class Home:
         self._wire.leave(self.name, silently=True)
         old, self.node = self.host, None
         self.host = SimHost(old.files.crash(self.random), self.random.getrandbits(32))
+        old.files.discard()
         # The dead process keeps its caches open and locked, so the next one gets copies.
         shutil.copytree(old.real_directory, self.host.real_directory, dirs_exist_ok=True)
 

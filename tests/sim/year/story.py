@@ -210,7 +210,7 @@ class Friendship:
             self.day += 1
             self.loop.renew_turns()
             for home in self.homes:
-                home.host.files.journal.clear()
+                home.host.files.drop_journal()
                 await self.models[home].change(self.day)
             for each in self.offsite.values():
                 sizes = (await each.files()).values()
