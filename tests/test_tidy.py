@@ -1,7 +1,7 @@
 """Rules for the structure of the code, checked on its syntax trees.
 
-Imports follow the layer order and form no cycle, the pure packages do no I/O, and files,
-functions and folders stay within their size limits.
+Imports follow the layer order and form no cycle, the pure packages do no I/O, and files and
+functions stay within their size limits.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import gc
 import graphlib
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +23,7 @@ pytestmark = pytest.mark.timeout(600)
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = "garage_lite"
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ("core.ids", "core.backoff", "core.errors", "core.limits", "core.text"),
@@ -189,18 +190,20 @@ def without_garbage_collection() -> Iterator[None]:
     """
     gc.disable()
     yield
-    for cached in (parsed, nodes, imported):
+    for cached in (parsed, nodes, imported, summaries):
         cached.cache_clear()
     gc.enable()
 
 
+def parse_each(directory: str) -> Iterator[tuple[Path, ast.Module]]:
+    for path in sorted((ROOT / directory).rglob("*.py")):
+        if "node_modules" not in path.parts:
+            yield path, ast.parse(path.read_text(), str(path))
+
+
 @functools.cache
-def parsed(directory: str) -> tuple[tuple[Path, ast.Module], ...]:
-    return tuple(
-        (path, ast.parse(path.read_text(), str(path)))
-        for path in sorted((ROOT / directory).rglob("*.py"))
-        if "node_modules" not in path.parts
-    )
+def parsed() -> tuple[tuple[Path, ast.Module], ...]:
+    return tuple(parse_each(PACKAGE))
 
 
 @functools.cache
@@ -209,16 +212,20 @@ def nodes(tree: ast.Module) -> tuple[ast.AST, ...]:
 
 
 def modules() -> Iterator[Module]:
-    for path, tree in parsed(PACKAGE):
+    for path, tree in parsed():
         dotted = ".".join(path.relative_to(ROOT / PACKAGE).with_suffix("").parts)
         yield Module(dotted.removesuffix("__init__").rstrip("."), path, tree)
 
 
 @functools.cache
 def imported(tree: ast.Module) -> tuple[str, ...]:
-    """Yield the full name of every imported module, including imports inside functions."""
+    """Return the full name of every imported module, including imports inside functions."""
+    return imports_among(nodes(tree))
+
+
+def imports_among(found: Iterable[ast.AST]) -> tuple[str, ...]:
     names: list[str] = []
-    for node in nodes(tree):
+    for node in found:
         if isinstance(node, ast.Import):
             names += (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -252,8 +259,7 @@ def place(name: str) -> tuple[int, str] | None:
 
 
 def functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    kinds = (ast.FunctionDef, ast.AsyncFunctionDef)
-    yield from (node for node in nodes(tree) if isinstance(node, kinds))
+    yield from (node for node in nodes(tree) if isinstance(node, FUNCTIONS))
 
 
 def test_every_module_has_its_layer() -> None:
@@ -423,26 +429,60 @@ def test_loggers_have_the_name_of_their_module() -> None:
     assert not [m.name for m in modules() if 'getLogger("' in m.path.read_text()]
 
 
+class Summary(NamedTuple):
+    """What the rules need to know about a file. The trees of all tests are too large to keep."""
+
+    path: str
+    lines: int
+    lacks_docstring: bool
+    imports: tuple[str, ...]
+    function_lines: list[tuple[str, int]]
+    polling_lines: list[int]
+    skips: bool
+
+
+def summarize(path: Path, tree: ast.Module, is_product: bool) -> Summary:
+    found = nodes(tree) if is_product else tuple(ast.walk(tree))
+    statements = [node for node in found if isinstance(node, ast.stmt)]
+    return Summary(
+        str(path.relative_to(ROOT)),
+        len(path.read_text().splitlines()),
+        not ast.get_docstring(tree) and (is_product or bool(tree.body)),
+        imports_among(statements),
+        [(f.name, f.end_lineno - f.lineno + 1) for f in statements if isinstance(f, FUNCTIONS)],
+        [node.lineno for node in statements if is_polling_loop(node)],
+        any(map(is_skip, found)),
+    )
+
+
+@functools.cache
+def summaries(directory: str) -> list[Summary]:
+    is_product = directory == PACKAGE
+    trees = parsed() if is_product else parse_each(directory)
+    return [summarize(path, tree, is_product) for path, tree in trees]
+
+
+def all_summaries() -> list[Summary]:
+    return [*summaries(PACKAGE), *summaries("tests"), *summaries("packaging")]
+
+
 def test_files_and_functions_are_within_their_limits() -> None:
-    bad = []
-    for directory in (PACKAGE, "tests", "packaging"):
-        for path, tree in parsed(directory):
-            lines = len(path.read_text().splitlines())
-            if lines > FILE_LINES_MAX:
-                bad.append(f"{path.relative_to(ROOT)}: {lines} lines")
-            for function in functions(tree):
-                length = (function.end_lineno or function.lineno) - function.lineno + 1
-                if length > FUNCTION_LINES_MAX:
-                    bad.append(f"{path.relative_to(ROOT)}: {function.name}: {length} lines")
+    bad = [f"{f.path}: {f.lines} lines" for f in all_summaries() if f.lines > FILE_LINES_MAX]
+    bad += [
+        f"{file.path}: {name}: {lines} lines"
+        for file in all_summaries()
+        for name, lines in file.function_lines
+        if lines > FUNCTION_LINES_MAX
+    ]
     assert not bad
 
 
 def test_no_test_file_is_imported() -> None:
     """What test files share belongs in a support module or in conftest.py."""
     bad = [
-        f"{path.relative_to(ROOT)} imports {name}"
-        for path, tree in parsed("tests")
-        for name in imported(tree)
+        f"{file.path} imports {name}"
+        for file in summaries("tests")
+        for name in file.imports
         if re.fullmatch(r"tests\.(\w+\.)*test_\w+", name)
     ]
     assert not bad
@@ -451,10 +491,10 @@ def test_no_test_file_is_imported() -> None:
 def test_cluster_tests_read_blocks_only_at_rest() -> None:
     """The methods of `ClusterNode` suspend a running node before they read its files."""
     bad = [
-        path.name
-        for path, tree in parsed("tests")
-        if path.parent.name == "cluster" and path.name.startswith("test_")
-        if any(name.startswith("tests.stored_blocks") for name in imported(tree))
+        file.path
+        for file in summaries("tests")
+        if Path(file.path).match("cluster/test_*")
+        if any(name.startswith("tests.stored_blocks") for name in file.imports)
     ]
     assert not bad
 
@@ -485,13 +525,7 @@ def test_polling_loops_are_recognized(code: str, expected: bool) -> None:
 
 def test_tests_have_no_polling_loops_of_their_own() -> None:
     """They use `until` and `until_async` from tests/waiting.py."""
-    bad = [
-        f"{path.relative_to(ROOT)}:{node.lineno}"
-        for path, tree in parsed("tests")
-        for node in nodes(tree)
-        if isinstance(node, ast.stmt) and is_polling_loop(node)
-    ]
-    assert not bad
+    assert not [f"{file.path}:{line}" for file in summaries("tests") for line in file.polling_lines]
 
 
 MAY_SKIP_IN_CI = {
@@ -503,26 +537,21 @@ MAY_SKIP_IN_CI = {
 }
 
 
+def is_skip(node: ast.AST) -> bool:
+    return (
+        isinstance(node, ast.Attribute)
+        and node.attr in ("skip", "skipif", "importorskip")
+        and ast.unparse(node.value) in ("pytest", "pytest.mark")
+    )
+
+
 def test_tests_are_skipped_only_outside_ci() -> None:
     """A test that lacks a program or a privilege uses tests/requirements.py."""
-    skipping = {
-        str(path.relative_to(ROOT))
-        for path, tree in parsed("tests")
-        for node in nodes(tree)
-        if isinstance(node, ast.Attribute) and node.attr in ("skip", "skipif", "importorskip")
-        if ast.unparse(node.value) in ("pytest", "pytest.mark")
-    }
-    assert skipping == MAY_SKIP_IN_CI
+    assert {file.path for file in summaries("tests") if file.skips} == MAY_SKIP_IN_CI
 
 
 def test_every_module_says_what_it_is() -> None:
-    silent = [
-        str(path.relative_to(ROOT))
-        for directory in (PACKAGE, "tests", "packaging")
-        for path, tree in parsed(directory)
-        if not ast.get_docstring(tree) and (tree.body or directory == PACKAGE)
-    ]
-    assert not silent
+    assert not [file.path for file in all_summaries() if file.lacks_docstring]
 
 
 def test_names_say_what_a_thing_does() -> None:
