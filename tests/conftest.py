@@ -23,7 +23,7 @@ from tests import process, tiers, timing
 from tests.requirements import require_programs
 from tests.seeds import SEED_OFFSET
 
-pytest_plugins = ["tests.cluster.peer_delay"]
+pytest_plugins = ["tests.cluster.peer_delay", "tests.memory_limit"]
 
 settings.register_profile(
     "ci",
