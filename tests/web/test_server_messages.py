@@ -49,7 +49,6 @@ COMPOSED = (
         (message, *["{}"] * (message.count("{}") - 1), "a new or empty folder")
         for message in NOT_OURS
     ),
-    ("{} ({}). {}", "The node has a loss that is not accepted yet"),
     ("Incomplete object: {}{}", "{}", ""),
     ("The {} is incomplete. {}. Nothing was changed", "newest backup"),
     ("{} ({})", "access keys"),

@@ -13,7 +13,8 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.schedule import Schedule
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.coded import code_json, code_of, coded, value_of
+from garage_lite.core.text.released import received
 
 TAG: Final = 1
 STATE_NAME: Final = "backups"
@@ -46,13 +47,13 @@ AWAY_SECONDS_MAX: Final = 35 * 86_400
 """How long a rotated disk may go without a backup. It allows for a swap once a month."""
 LEFT_OUT_MAX: Final = 64
 """How many buckets a destination can leave out. Each generation lists them in the root file."""
-INCOMPLETE: Final = "The backup is incomplete."
-"""Begins the message of a run that has saved all that the node could read."""
-OLDER_DAMAGE: Final = "The generation from"
-"""Begins the result of a verification that has found only older generations damaged."""
+INCOMPLETE: Final = "backup.incomplete"
+"""The code of the message of a run that has saved all that the node could read. Its value
+`problems` lists the codes of the generation's problems."""
+OLDER_DAMAGE: Final = "backup.older_damage"
+"""The code of the result of a verification that has found only older generations damaged."""
 DAMAGE_NEWS_SECONDS: Final = 7 * 86_400
 """How long such damage can be announced. The log of events may forget that it was."""
-UNACCEPTED: Final = "The node has a loss that is not accepted yet"
 FRIEND_PREFIX: Final = "friend:"
 RETENTION_FIELDS: Final = ("last", "daily", "weekly", "monthly")
 _ONE_GENERATION: Final = (1, 0, 0, 0)
@@ -68,6 +69,11 @@ IS_TRIAL: Final = coded(
     " off. To make it the real node, stop the original for good, run `garage-lite backup"
     " end-trial`, and restart this one.",
 )
+
+
+def problem_codes(message: str) -> set[str]:
+    """Return the codes of the problems that the message of an incomplete run names."""
+    return set(value_of(message, "problems").split())
 
 
 class GoodBackup(NamedTuple):
@@ -295,12 +301,12 @@ class BackupSchedule(NamedTuple):
     @property
     def is_incomplete(self) -> bool:
         """Whether the last run has stored an incomplete generation."""
-        return self.failure is not None and self.failure.message.startswith(INCOMPLETE)
+        return self.failure is not None and code_of(self.failure.message) == INCOMPLETE
 
     @property
     def has_only_older_damage(self) -> bool:
         """Whether that is what its last verification has found."""
-        return bool(self.verification and (self.verification.error or "").startswith(OLDER_DAMAGE))
+        return self.verification is not None and code_of(self.verification.error) == OLDER_DAMAGE
 
     def damage_fields(
         self, backup: str, found: Sequence[DamagedGeneration], now_ms: int
@@ -322,7 +328,7 @@ class BackupSchedule(NamedTuple):
         count = self.incomplete_runs * self.is_incomplete + 1
         return {
             "failure": failure,
-            "incomplete_runs": count * failure.message.startswith(INCOMPLETE),
+            "incomplete_runs": count * (code_of(failure.message) == INCOMPLETE),
         }
 
     def is_due(self, now_ms: int, *, has_loss: bool = True) -> bool:
@@ -334,7 +340,8 @@ class BackupSchedule(NamedTuple):
         if self.is_away:
             return False
         failure, pause_s = self.failure, RETRY_SECONDS
-        if failure and self.is_incomplete and (has_loss or UNACCEPTED not in failure.message):
+        names_loss = failure is not None and "backup.own_loss" in problem_codes(failure.message)
+        if self.is_incomplete and (has_loss or not names_loss):
             pause_s *= 6 ** min(max(self.incomplete_runs - 1, 0), 6)
         last_ms = failure.at_ms if failure else self.good_ms
         rule = Schedule(self.interval_s, pause_s, pause_s)
@@ -392,11 +399,12 @@ class BackupSchedule(NamedTuple):
         return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 
     @classmethod
-    def unpack(cls, fields: list[Any]) -> BackupSchedule:
+    def unpack(cls, fields: list[Any], codes: Mapping[str, object]) -> BackupSchedule:
         found = cls(*fields[: len(cls._fields)])
         return found._replace(
-            failure=found.failure and FailedRun(*found.failure),
-            verification=found.verification and Verification(*found.verification),
+            failure=found.failure and FailedRun(*_with_code(found.failure, codes)),
+            verification=found.verification
+            and Verification(*_with_code(found.verification, codes)),
             retention=tuple(found.retention),
             left_out=tuple(found.left_out),
             good_left_out=tuple(found.good_left_out),
@@ -408,6 +416,12 @@ class BackupSchedule(NamedTuple):
             check=found.check and CheckPass.unpack(found.check),
             full_check=found.full_check and CheckPass.unpack(found.full_check),
         )
+
+
+def _with_code(result: Sequence[Any], codes: Mapping[str, object]) -> list[Any]:
+    """Give its code to the message of a stored failure or verification."""
+    at_ms, text, *more = result
+    return [at_ms, text and received(text, codes.get(text)), *more]
 
 
 @dataclass(frozen=True, slots=True)
@@ -510,9 +524,13 @@ class BackupRecord:
         """Return the state to store, by name. The rows must be written together."""
         folder, good = self.schedule, self.last_good
         single = [folder and folder[:5], good and good[:4], folder and folder.failure]
+        results = (
+            found for each in self.destinations for found in (each.failure, each.verification)
+        )
+        codes = {each[1]: code_json(each[1]) for each in results if each and code_of(each[1])}
         return {
             STATE_NAME: encode(TAG, single),
-            DESTINATIONS_NAME: encode(TAG, [self.destinations, good]),
+            DESTINATIONS_NAME: encode(TAG, [self.destinations, good, codes]),
         }
 
     @classmethod
@@ -522,7 +540,8 @@ class BackupRecord:
         single, several = get(STATE_NAME), get(DESTINATIONS_NAME)
         folder, good, failure = decode(single, TAG) if single else (None, None, None)
         schedules, *more = decode(several, TAG) if several else [()]
-        destinations = map(BackupSchedule.unpack, schedules)
+        codes: Any = more[1] if len(more) > 1 else {}
+        destinations = (BackupSchedule.unpack(each, codes) for each in schedules)
         if good and more and more[0] and more[0][:4] == good:
             good = [*good, tuple(more[0][4])]
         record = cls(tuple(destinations), GoodBackup(*good) if good else None)
@@ -539,7 +558,7 @@ class BackupRecord:
             since_ms=since_ms,
             good_ms=good_ms,
             run=run,
-            failure=FailedRun(*failure) if failure else None,
+            failure=FailedRun(*_with_code(failure, codes)) if failure else None,
         )
         if (last := record.last_good) is not None and last[:2] == (good_ms, address):
             return record.changed(address, objects=last.objects, size=last.size)

@@ -23,6 +23,7 @@ from garage_lite.core.health.disks import (
     DiskStatus,
 )
 from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind
+from garage_lite.core.text.coded import code_of, value_of
 
 AWAY_SECONDS: Final = 300
 """Time after which a node counts as down. A node or a router restarts faster than this."""
@@ -186,8 +187,6 @@ KIND_OF_LOSS: Final = {
 }
 REFUSES_WRITES: Final = "refusesWrites"
 """The detail that says whether a disk or a wrong clock makes the node refuse writes now."""
-FROM_BACKUP: Final = "backup: "
-"""The start of the reason of a recovery from a backup. The backup's address follows."""
 TURNED_OFF: Final = "turnedOff"
 """The detail of a backup's condition that has ended because its schedule was removed."""
 IS_BACK: Final = "isBack"
@@ -610,8 +609,8 @@ def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
         yield HealthCondition(ConditionKind.OBJECTS_UNREADABLE, me, listed)
     if observed.recovery is not None:
         detail = {"name": name, "at": observed.recovery[0], "reason": observed.recovery[1]}
-        if observed.recovery[1].startswith(FROM_BACKUP):
-            detail["backup"] = observed.recovery[1].removeprefix(FROM_BACKUP)
+        if code_of(observed.recovery[1]) == "recovery.from_backup":
+            detail["backup"] = value_of(observed.recovery[1], "address")
         yield HealthCondition(ConditionKind.DATA_RECOVERED, me, detail)
     lacks_rows = any(loss.kind in METADATA_KINDS for loss in observed.losses)
     for at_ms, path, outcome, count in observed.emptied_disks:
@@ -625,7 +624,7 @@ def _backup_conditions(
 ) -> Iterator[HealthCondition]:
     for at, backup in enumerate(observed.backups):
         cause = {"because": backup.overdue_because} if backup.overdue_because else {}
-        if backup.error is not None and backup.error.startswith(INCOMPLETE):
+        if backup.error is not None and code_of(backup.error) == INCOMPLETE:
             cause["reason"] = backup.error
         for kind, is_active, more in (
             (ConditionKind.BACKUP_FAILED, backup.error is not None, {"reason": backup.error}),

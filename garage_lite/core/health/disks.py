@@ -12,6 +12,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.text.coded import code_json, restored, shortened
+
 SLOW_SECONDS: Final = 1.0
 """Age of a disk's oldest operation from which other disks and peers are preferred."""
 STALL_SECONDS: Final = 30.0
@@ -171,7 +173,7 @@ class DiskHealth:
 
     def pack(self) -> list[Any]:
         """Return the stored form."""
-        causes = [[cause.value, *evidence] for cause, evidence in self.causes.items()]
+        causes = [[c.value, *each, code_json(each.reason)] for c, each in self.causes.items()]
         return [causes, self.has_unscrubbed_errors, self.acknowledged_smart]
 
     @classmethod
@@ -179,7 +181,9 @@ class DiskHealth:
         """Decode the result of `pack`, skipping what a newer version has added."""
         known = {cause.value: cause for cause in Cause}
         causes = {
-            known[name]: Evidence(at, why) for name, at, why, *_ in stored[0] if name in known
+            known[name]: Evidence(at, restored(why, more and more[0]))
+            for name, at, why, *more in stored[0]
+            if name in known
         }
         return cls(causes, stored[1], stored[2])
 
@@ -204,7 +208,7 @@ class DiskStatus:
 
 def advance(health: DiskHealth, event: DiskEvent, now_ms: int, reason: str = "") -> DiskHealth:
     """Return a disk's health after an event. It is equal to `health` if the event is no news."""
-    reason = reason[:_REASON_CHARACTERS_MAX]
+    reason = shortened(reason, _REASON_CHARACTERS_MAX)
     if event is DiskEvent.SCRUB_FINISHED and health.has_unscrubbed_errors:
         return health
     if event is DiskEvent.SMART_WARNED and reason == health.acknowledged_smart != "":

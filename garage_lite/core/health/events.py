@@ -7,7 +7,7 @@ events.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final
@@ -26,6 +26,8 @@ from garage_lite.core.health.conditions import (
     Observations,
 )
 from garage_lite.core.health.disks import Cause, DiskRole, DiskState
+from garage_lite.core.text.coded import pack_codes, unpack_codes
+from garage_lite.core.text.released import received
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
@@ -54,7 +56,15 @@ class HealthEvent:
     def pack(self) -> list[Any]:
         """Return the event in its stored form."""
         about = self.about
-        return [self.at_ms, self.turn.value, about.kind.value, about.node, about.detail]
+        return [self.at_ms, self.turn.value, about.kind.value, about.node, pack_codes(about.detail)]
+
+
+def read_detail(stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the detail of a condition that was stored or sent, with the code of its reason."""
+    detail = unpack_codes(stored)
+    if isinstance(reason := detail.get("reason"), str):
+        detail["reason"] = received(reason)
+    return detail
 
 
 def read_events(stored: Any) -> list[HealthEvent]:
@@ -64,7 +74,7 @@ def read_events(stored: Any) -> list[HealthEvent]:
         match each:
             case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
                 try:
-                    about = HealthCondition(ConditionKind(kind), node, detail)
+                    about = HealthCondition(ConditionKind(kind), node, read_detail(detail))
                     events.append(HealthEvent(at_ms, Transition(turn), about))
                 except ValueError:
                     continue

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.health.backups import INCOMPLETE
+from garage_lite.core.health.backups import INCOMPLETE, problem_codes
 from garage_lite.core.health.conditions import (
     BACKUP_KINDS,
     KIND_OF_LOSS,
@@ -23,6 +23,7 @@ from garage_lite.core.health.conditions import (
     HealthCondition,
 )
 from garage_lite.core.health.losses import LossKind
+from garage_lite.core.text.coded import code_of
 
 _UPDATE_ACTIONS: Final = {
     ConditionKind.UPDATE_FAILED: "check_update",
@@ -32,6 +33,17 @@ _UPDATE_ACTIONS: Final = {
     ConditionKind.RESTART_OVERDUE: "restart_for_update",
     ConditionKind.SYSTEM_SUPPORT: "flash_new_card",
 }
+
+_EROFS: Final = "read-only file system"
+"""The system's words for that error."""
+_BACKUP_ACTIONS: Final = {
+    "backup.key_unreadable": "import_cluster_key",
+    "backup.own_loss": "backup_after_loss",
+    "backup.member_loss": "backup_after_loss",
+    "backup.too_few_nodes": "backup_with_all_nodes",
+    "backup.blocks_unreachable": "backup_with_all_nodes",
+}
+"""The remedy for each problem of an incomplete backup. The first that applies is offered."""
 
 
 class AdminCall(NamedTuple):
@@ -168,7 +180,8 @@ def _actions(condition: HealthCondition, situation: Situation) -> Iterator[Remed
         case ConditionKind.NO_INODES:
             yield RemedyAction("free_inodes")
         case ConditionKind.METADATA_FAILED:
-            is_read_only = "read-only file system" in condition.detail.get("reason", "").lower()
+            reason = condition.detail.get("reason", "")
+            is_read_only = code_of(reason) == "metadata.read_only" or _EROFS in reason.lower()
             yield RemedyAction("check_mount" if is_read_only else "restart")
             yield RemedyAction("replace_disk")
             yield _restoration(situation)
@@ -380,12 +393,10 @@ def _backup_action(condition: HealthCondition) -> str:
         return "see_damaged_generations"
     if cause := condition.detail.get("because"):
         return "resume_backup" if cause == "paused" else "follow_backup"
-    if (reason := condition.detail.get("reason", "")).startswith(INCOMPLETE):
-        if "encrypted objects need it" in reason:
-            return "import_cluster_key"
-        if "has a loss that is not accepted yet" in reason:
-            return "backup_after_loss"
-        is_offline = "Too few nodes were reachable" in reason or "no reachable node" in reason
-        return "backup_with_all_nodes" if is_offline else "backup_after_repair"
+    if code_of(reason := condition.detail.get("reason", "")) == INCOMPLETE:
+        found = (
+            action for code, action in _BACKUP_ACTIONS.items() if code in problem_codes(reason)
+        )
+        return next(found, "backup_after_repair")
     is_folder = condition.detail.get("path", "/").startswith("/")
     return "check_backup" if is_folder else "check_offsite_backup"

@@ -22,6 +22,7 @@ from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.ids import NodeId
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.specs import TableGroup
+from garage_lite.core.text.released import received, recognizable
 
 TAG = 1
 
@@ -62,7 +63,7 @@ class RecoveryProgress:
         shards = [
             [[int(p.group), p.partition] for p in sorted(of)] for of in (self.cleaned, self.done)
         ]
-        return encode(TAG, [self.reason, self.stale, *shards])
+        return encode(TAG, [recognizable(self.reason), self.stale, *shards])
 
     @classmethod
     @row_decoder
@@ -71,7 +72,7 @@ class RecoveryProgress:
         cleaned, done = (
             frozenset(Shard(TableGroup(group), at) for group, at in of) for of in shards
         )
-        return cls(reason, stale, cleaned, done)
+        return cls(received(reason), stale, cleaned, done)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ standard library.
     documents   TOML and JSON that an editor or a web page has altered
     card        garage-lite.toml on the memory card
     coded       messages with a code and values, for translation
+    released    the codes of the messages that older releases store and send
     passwords   which passwords and passphrases are too weak
     plurals     a count with its noun
 """

@@ -3,6 +3,7 @@
 from typing import Final
 
 from garage_lite.core.errors import NodeError
+from garage_lite.core.text.coded import with_code
 
 
 class BackupFailed(NodeError):
@@ -17,3 +18,8 @@ VERIFY_ADVICE: Final = (
     "If the node that made this backup still runs, `garage-lite backup verify` has its next run"
     " repair what it can."
 )
+
+
+def needs_force(message: str) -> BackupFailed:
+    """Return a refusal that --force overrides. The console offers that option for it."""
+    return BackupFailed(with_code(message, "backup.needs_force"))

@@ -18,12 +18,13 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import DamagedRow, StorageFailed
-from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, UNACCEPTED, BackupRecord
+from garage_lite.core.health.backups import FORMER_MEMBERS_STATE, BackupRecord
 from garage_lite.core.health.losses import ACCEPTED_STATE, Loss, LossKind
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row
+from garage_lite.core.text.coded import with_code
 from garage_lite.services.backup.location import Ancestry
 from garage_lite.services.backup.repository.root import Generation
 
@@ -112,8 +113,8 @@ class NodeHistory:
             "losses": [[loss.kind.value, loss.at_ms, list(loss.details)] for loss in losses],
         }
         causes = "; ".join(": ".join([_words(loss), *loss.details[:1]]) for loss in losses)
-        problem = f"{UNACCEPTED} ({causes}). {ADVICE}"
-        return history, [problem] if losses else []
+        problem = f"The node has a loss that is not accepted yet ({causes}). {ADVICE}"
+        return history, [with_code(problem, "backup.own_loss")] if losses else []
 
 
 def own_losses(found: Sequence[Loss], get_row: Callable[[bytes], bytes | None]) -> list[Loss]:

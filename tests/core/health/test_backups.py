@@ -9,8 +9,8 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import (
     DESTINATIONS_MAX,
     INCOMPLETE,
+    OLDER_DAMAGE,
     STATE_NAME,
-    UNACCEPTED,
     BackupRecord,
     CheckPass,
     FailedRun,
@@ -33,6 +33,8 @@ from garage_lite.core.health.events import (
     newest_first,
     still_open,
 )
+from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.released import received
 from garage_lite.web.admin.handlers.event_messages import sentence_of
 
 HOUR_MS = 3_600_000
@@ -141,16 +143,39 @@ def test_the_position_of_a_check_is_stored_and_may_gain_fields():
     assert CheckPass.unpack([*check, "later"]) == check
 
 
-def test_incomplete_runs_are_soon_repeated_only_at_the_interval():
+@pytest.mark.parametrize(
+    ("lost_blocks", "unaccepted"),
+    [
+        (
+            "The backup is incomplete. Blocks that the node has lost: 2",
+            "The backup is incomplete. The node has a loss that is not accepted yet (rows).",
+        ),
+        (
+            with_code("Any words", INCOMPLETE, problems=""),
+            with_code("Other words", INCOMPLETE, problems="backup.own_loss"),
+        ),
+    ],
+    ids=["stored by a release", "reworded"],
+)
+def test_incomplete_runs_are_soon_repeated_only_at_the_interval(lost_blocks, unaccepted):
     def hours_of_runs(message, **options):
         record, hours = BackupRecord().scheduled("/usb", 86_400, 0), []
         for hour in range(60):
             if record.schedule.is_due(hour * 3_600_000, **options):
-                record = record.failed("/usb", FailedRun(hour * 3_600_000, message))
+                record = record.failed("/usb", FailedRun(hour * 3_600_000, received(message)))
+                record = BackupRecord.load(record.rows().get)
                 hours.append(hour)
         return hours
 
-    assert hours_of_runs(f"{INCOMPLETE} Lost blocks", has_loss=False) == [0, 1, 7, 31, 55]
-    assert hours_of_runs(f"{INCOMPLETE} {UNACCEPTED}") == [0, 1, 7, 31, 55]
-    assert hours_of_runs(f"{INCOMPLETE} {UNACCEPTED}", has_loss=False) == list(range(60))
+    assert hours_of_runs(lost_blocks, has_loss=False) == [0, 1, 7, 31, 55]
+    assert hours_of_runs(unaccepted) == [0, 1, 7, 31, 55]
+    assert hours_of_runs(unaccepted, has_loss=False) == list(range(60))
     assert hours_of_runs("The disk is full.") == list(range(60))
+
+
+@pytest.mark.parametrize(
+    "error", ["The generation from May 1 lacks data.", with_code("Any words", OLDER_DAMAGE)]
+)
+def test_damage_of_older_generations_is_known_after_a_restart(error):
+    record = DAILY.changed("/usb", verification=Verification(1, error))
+    assert BackupRecord.load(record.rows().get).schedule.has_only_older_damage

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.health.backups import INCOMPLETE, UNACCEPTED
+from garage_lite.core.health.backups import INCOMPLETE
 from garage_lite.core.health.conditions import (
     BackupObservation,
     ConditionKind,
@@ -14,6 +15,7 @@ from garage_lite.core.health.conditions import (
     Observations,
     conditions,
 )
+from garage_lite.core.health.events import HealthEvent, Transition, read_events
 from garage_lite.core.health.remedies import (
     NodeRoleStatus,
     RemedyAction,
@@ -22,6 +24,8 @@ from garage_lite.core.health.remedies import (
     UnavailableReason,
     problems_of,
 )
+from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.released import received
 
 ROLES = tuple(
     NodeRoleStatus(node, f"{node}-1", zone, 10**12, ("ssd",), node != "c")
@@ -187,22 +191,38 @@ def test_a_single_node_is_offered_what_helps_it(kind, detail, expected) -> None:
     assert [action.name for action in problem.actions] == expected.split()
 
 
+RELEASED = "The backup is incomplete."
+
+
+def reworded(problems):
+    return with_code("Any words", INCOMPLETE, problems=problems)
+
+
 @pytest.mark.parametrize(
     ("error", "expected"),
     [
+        (reworded(""), "backup_after_repair"),
+        (reworded("backup.member_loss backup.too_few_nodes"), "backup_after_loss"),
+        (reworded("backup.blocks_unreachable"), "backup_with_all_nodes"),
+        (reworded("backup.own_loss backup.key_unreadable"), "import_cluster_key"),
         ("friend:ben does not answer.", "check_offsite_backup"),
-        (f"{INCOMPLETE} {UNACCEPTED} (older metadata).", "backup_after_loss"),
-        (f"{INCOMPLETE} Node 12ab has a loss that is not accepted yet.", "backup_after_loss"),
-        (f"{INCOMPLETE} Blocks that no reachable node has: 2", "backup_with_all_nodes"),
-        (f"{INCOMPLETE} Blocks that the node has lost: 2", "backup_after_repair"),
         (
-            f"{INCOMPLETE} Cluster key 12 can't be read from /k, and encrypted objects need it",
+            f"{RELEASED} The node has a loss that is not accepted yet (older metadata).",
+            "backup_after_loss",
+        ),
+        (f"{RELEASED} Node 12ab has a loss that is not accepted yet.", "backup_after_loss"),
+        (f"{RELEASED} Blocks that no reachable node has: 2", "backup_with_all_nodes"),
+        (f"{RELEASED} Blocks that the node has lost: 2", "backup_after_repair"),
+        (
+            f"{RELEASED} Cluster key 12 can't be read from /k, and encrypted objects need it",
             "import_cluster_key",
         ),
     ],
 )
 def test_the_advice_for_a_failed_and_overdue_backup_fits_the_cause(error, expected):
-    backup = BackupObservation("friend:ben", error, is_overdue=True)
-    found = [(each, 0) for each in conditions(Observations("a", 0, (), backups=(backup,)))]
+    backup = BackupObservation("friend:ben", received(error), is_overdue=True)
+    seen = conditions(Observations("a", 0, (), backups=(backup,)))
+    logged = json.dumps([HealthEvent(0, Transition.BEGUN, each).pack() for each in seen])
+    found = [(event.about, 0) for event in read_events(json.loads(logged))]
     problems = problems_of(found, SITUATION)
     assert [[action.name for action in each.actions] for each in problems] == [[expected]] * 2

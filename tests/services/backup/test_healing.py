@@ -7,8 +7,8 @@ import errno
 import pytest
 
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.health.conditions import FROM_BACKUP
 from garage_lite.core.health.losses import LossKind
+from garage_lite.core.text.coded import value_of
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.restore.healing import PAUSE_US_MAX, PAUSE_US_MIN, Healer, pause_us
@@ -47,7 +47,7 @@ async def test_a_lost_block_comes_back_and_the_loss_ends(how):
         assert await Healer(host, node).step([BACKUP]) == 1
         assert await running.objects() == OBJECTS
         await until_async(lambda: not node.losses.open, 60)
-        assert node.workers.losses.tracker.last_recovery[1] == FROM_BACKUP + FOLDER
+        assert value_of(node.workers.losses.tracker.last_recovery[1], "address") == FOLDER
         assert await failed_entries(node.workers.store) == []
         assert (await running.back_up()).generation.is_complete
     assert doctor(host).sound

@@ -10,6 +10,7 @@ from garage_lite.core.health import backups
 from garage_lite.core.health.backups import INCOMPLETE, FailedRun, ScheduleOptions
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import with_code
 from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.repository import keys, pack
@@ -156,7 +157,9 @@ async def test_the_daily_check_goes_on(trouble, monkeypatch):
         if trouble == "clock":
             monkeypatch.setattr(node.node.workers.runner, "trusted_now_ms", lambda: None)
         else:
-            failure = FailedRun(node.host.clock.now_ms(), f"{INCOMPLETE} One object is lost.")
+            failure = FailedRun(
+                node.host.clock.now_ms(), with_code("One object is lost.", INCOMPLETE)
+            )
             await node.service.note_fields(FRIEND, failure=failure)
         await asyncio.sleep(100)
         assert first.checked < node.service.record.find(FRIEND).check.checked < first.total

@@ -12,6 +12,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.k2v.ranges import K2vRange
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.objects.requests import PutRequest
+from garage_lite.core.text.coded import with_code
 from tests.core.store.world import Bytes
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.harness.blocks import stored_blocks
@@ -273,7 +274,7 @@ def test_the_last_box_ends_its_recovery_when_both_others_are_given_up():
         await alike(run)
         for node in (b, c):
             node.kill(power=False)
-        reason = f"{OUT_OF_DATE}, according to node 2"
+        reason = with_code("in any words", OUT_OF_DATE)
         await a.run(lambda node: node.workers._recovering.begin(reason, stale=True))
         operator.lost |= {1, 2}
         await asyncio.sleep(30)

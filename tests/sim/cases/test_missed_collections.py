@@ -8,6 +8,7 @@ import pytest
 from garage_lite.core.cluster.sync.incarnations import PeerIncarnations
 from garage_lite.core.cluster.sync.recovery import MISSED_COLLECTION
 from garage_lite.core.sync.recovery import RecoveryProgress
+from garage_lite.core.text.coded import with_code
 from tests.sim.harness.convergence import alike, raw_rows
 from tests.sim.workloads.absences import Household, pass_days, play, tombstones
 from tests.sim.workloads.directed import holding
@@ -104,7 +105,9 @@ def test_the_box_that_stayed_with_the_majority_is_enough(state):
         home, operator = await month_without_c(run), Operator(run)
         b.kill(power=False)
         if state != "not yet told":
-            progress = RecoveryProgress(f"{MISSED_COLLECTION}, according to node 1", stale=True)
+            progress = RecoveryProgress(
+                "it was offline for too long, according to node 1", stale=True
+            )
             await c.run(lambda node: node.state.set("recovering", progress.encode()))
             cleared = replace(peers_of(a).seen(c.id), missed_gc=False)
             await a.run(lambda _: peers_of(a)._remember(c.id, cleared, durable=True))
@@ -142,7 +145,7 @@ def test_a_box_that_was_wrongly_told_so_keeps_its_files():
         a, b, _ = run.cluster.nodes
         home, operator = await month_without_c(run, majority_collects=False), Operator(run)
         b.kill(power=False)
-        progress = RecoveryProgress(f"{MISSED_COLLECTION}, according to node 3", stale=True)
+        progress = RecoveryProgress(with_code("in any words", MISSED_COLLECTION), stale=True)
         await a.run(lambda node: node.state.set("recovering", progress.encode()))
         await restart(a)
         run.cluster.network.heal()

@@ -34,6 +34,7 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.sync.missed_collections import LATER_MS_MIN
 from garage_lite.core.sync.recovery import Incarnation
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
+from garage_lite.core.text.coded import with_code
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger(__name__)
@@ -237,13 +238,15 @@ class PeerIncarnations:
             # crosses the confirmation.
             predates_startup = node not in self._checked or not stale
             if not (predates_startup and recovering.covers_earlier_loss(stale=stale)):
-                await recovering.begin(f"{OUT_OF_DATE}, according to node {name}", stale=stale)
+                why = _reported("its metadata is new or out of date", OUT_OF_DATE, name)
+                await recovering.begin(why, stale=stale)
             self._aware.add(node)
         if (reporters := recovering.reports.reporters) and (
             has_missed := recovering.has_missed_collection()
         ) is not None:
             if has_missed and node not in self._aware:
-                await recovering.begin(f"{MISSED_COLLECTION}, according to node {name}", stale=True)
+                why = _reported("it was offline for too long", MISSED_COLLECTION, name)
+                await recovering.begin(why, stale=True)
             self._aware |= reporters
             reporters.clear()
         self._checked.add(node)
@@ -293,3 +296,7 @@ class PeerIncarnations:
 
 def _row(node: NodeId) -> str:
     return f"peer store/{node.hex()}"
+
+
+def _reported(why: str, code: str, node: str) -> str:
+    return with_code(f"{why}, according to node {node}", code)

@@ -40,6 +40,8 @@ from garage_lite.core.health.losses import (
 from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.specs import TABLE_NAMES
+from garage_lite.core.text.coded import code_json, code_of
+from garage_lite.core.text.released import received
 
 log = logging.getLogger(__name__)
 
@@ -102,7 +104,10 @@ class LossTracker:
         Accepting the loss does not change them."""
         self._forgotten = [each for each in LossKind if record.is_new and each.value in kinds]
         self.due = {each for each in FollowUp if each.value in due}
-        self.last_recovery: tuple[int, str] | None = recovery and tuple(recovery)
+        self.last_recovery: tuple[int, str] | None = recovery and (
+            recovery[0],
+            received(*recovery[1:3]),
+        )
         """When the peers last restored what this node had lost, and why they had to."""
         self._settled: list[str] = settled
         """The damaged files whose loss was accepted or restored."""
@@ -285,7 +290,7 @@ class LossTracker:
             self.due |= {FollowUp.CHECK_BLOCKS, FollowUp.RELEASE_BLOCKS}
             self.note_recovery(reason)
         else:
-            if reason.startswith((OUT_OF_DATE, MISSED_COLLECTION)) and not self._pending():
+            if code_of(reason) in (OUT_OF_DATE, MISSED_COLLECTION) and not self._pending():
                 await self._add(LossKind.OLDER_METADATA, reason)
             if self._pending():
                 await self._make_final()
@@ -337,9 +342,8 @@ class LossTracker:
         due = sorted(each.value for each in self.due)
         kinds = [loss.kind.value for loss in self._final()]
         damaged = [*map(_file_of, self._store.sstable_damage)] if self.has_lost_rows else []
-        row = encode(
-            _TAG, [due, self._settled, self.last_recovery, kinds, damaged, self.unreadable]
-        )
+        recovery = self.last_recovery and [*self.last_recovery, code_json(self.last_recovery[1])]
+        row = encode(_TAG, [due, self._settled, recovery, kinds, damaged, self.unreadable])
         if row != self._saved:
             try:
                 await self._state.set(_ROW, row)

@@ -30,6 +30,7 @@ from garage_lite.core.sync.recovery import RecoveryProgress, RecoverySources, re
 from garage_lite.core.table.schema import is_local
 from garage_lite.core.table.specs import SPECS, TableGroup
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.coded import code_of
 
 log = logging.getLogger(__name__)
 
@@ -43,10 +44,10 @@ _STATE: Final = "recovering"
 _DAMAGE: Final = "recovered damage"
 _INCOMPLETE: Final = "recovery incomplete"
 """Set when a shard was recovered only from replicas that may have lost rows too."""
-OUT_OF_DATE: Final = "its metadata is new or out of date"
-"""How the reason of a recovery begins if a peer remembers a newer store."""
-MISSED_COLLECTION: Final = "it was offline for too long"
-"""How it begins after a collection without this node. Releases up to 0.3.0 have stored this."""
+OUT_OF_DATE: Final = "recovery.out_of_date"
+"""The code of the reason of a recovery if a peer remembers a newer store."""
+MISSED_COLLECTION: Final = "recovery.missed_collection"
+"""The same after a collection without this node."""
 
 
 async def _ignore_end(reason: str, is_complete: bool) -> None:
@@ -116,7 +117,7 @@ class RecoveryTracker:
         """
         lookup = self._layout.lookup
         others, needed = recovery_sources(lookup, shard, self._here)
-        if (self.reason or "").startswith(MISSED_COLLECTION):
+        if code_of(self.reason) == MISSED_COLLECTION:
             others -= self.reports.represented_by(others).difference(self._connected())
             needed = min(needed, len(others))
         return RecoverySources(others - lookup.given_up.difference(self._connected()), needed)

@@ -62,6 +62,7 @@ from garage_lite.core.lsm.overlay import Overlay
 from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.text.coded import with_code
 
 _log: Final = logging.getLogger(__name__)
 
@@ -71,7 +72,9 @@ __all__ = ["MetadataOptions", "MetadataStatus", "MetadataStore"]
 
 Row = tuple[bytes, bytes | None]
 _SNAPSHOT_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,99}")
-_READ_ONLY: Final = "the node started with its metadata on a read-only file system"
+_READ_ONLY: Final = with_code(
+    "the node started with its metadata on a read-only file system", "metadata.read_only"
+)
 RECORD_SEQUENCE_SECONDS: Final = 0.25
 """Delay after a write until its loss can be detected even if the process then crashes."""
 

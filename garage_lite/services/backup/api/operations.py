@@ -14,6 +14,7 @@ from garage_lite.core.health.backups import (
     Verification,
     pass_days,
 )
+from garage_lite.core.text.coded import code_of
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.api.space_operations import named_buckets, space_json
 from garage_lite.services.backup.repository.retention import retention_json
@@ -263,7 +264,10 @@ def _good(made_ms: int, objects: int, size: int, now_ms: int) -> BackupDestinati
 def _failure(failure: FailedRun | None) -> BackupError | None:
     if failure is None:
         return None
-    return {"at": format_date(failure.at_ms), "message": failure.message}
+    shown: BackupError = {"at": format_date(failure.at_ms), "message": failure.message}
+    if code := code_of(failure.message):
+        shown["messageCode"] = code
+    return shown
 
 
 def _check(schedule: BackupSchedule) -> BackupDestinationCheck | None:

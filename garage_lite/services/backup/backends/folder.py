@@ -25,7 +25,7 @@ from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, OpenMode
-from garage_lite.services.backup.errors import BackupInUse
+from garage_lite.services.backup.errors import BackupInUse, needs_force
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
 from garage_lite.services.backup.repository import readers
@@ -324,7 +324,7 @@ class FolderBackend:
     def _check_mounted(self, claimant: Claimant, force: bool) -> None:
         path, before = self.address, claimant.mounts.get(self.address)
         if not force and before is not None and not is_within(self._host.mount_point(path), before):
-            raise BackupFailed(
+            raise needs_force(
                 f"The disk that held {path} is not mounted at {before}. Connect and mount it, or"
                 " pass --force to start a new backup in this place."
             )

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.health.backups import OLDER_DAMAGE, DamagedGeneration, Progress
+from garage_lite.core.health.backups import DamagedGeneration, Progress
 from garage_lite.services.backup.check.verdicts import (
     ABSENT_MAX,
     NAMED_MAX,
@@ -138,7 +138,7 @@ def _consequence(damage: Damage) -> str:
 
 def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
     lines = [
-        f"{OLDER_DAMAGE} {shown_time(generation)} {_consequence(damage)}"
+        f"The generation from {shown_time(generation)} {_consequence(damage)}"
         for generation, damage in zip(root.generations[1:], older, strict=True)
         if damage.count
     ]

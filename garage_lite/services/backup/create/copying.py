@@ -34,6 +34,7 @@ from garage_lite.core.model.rowkeys import (
     with_table,
 )
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
+from garage_lite.core.text.coded import with_code
 from garage_lite.services.backup.contents import (
     BUCKET_TABLES,
     LOCAL_TABLES,
@@ -500,7 +501,7 @@ class Copy:
             problems.append(f"Metadata rows that can't be decoded: {staging.malformed_rows}")
         if lost:
             problems.append(
-                f"Blocks that no reachable node has: {lost}"
+                with_code(f"Blocks that no reachable node has: {lost}", "backup.blocks_unreachable")
                 if self._is_cluster
                 else f"Blocks that the node has lost: {lost}"
             )
@@ -513,7 +514,6 @@ class Copy:
             is_lost = is_unchanged or not self._is_cluster
             is_any_lost |= is_lost
             cause = problem if is_lost else "it changed each time before it was copied"
-            problems.append(
-                f"Incomplete object: {staging.describe(name)}{f' ({cause})' * bool(cause)}"
-            )
+            text = f"Incomplete object: {staging.describe(name)}{f' ({cause})' * bool(cause)}"
+            problems.append(with_code(text, "backup.incomplete_object"))
         return problems + [UNREADABLE_ADVICE] * is_any_lost

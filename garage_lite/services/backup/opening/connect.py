@@ -17,6 +17,7 @@ from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBack
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import Forwarding, paced
 from garage_lite.services.backup.backends.waiting import WaitingBackend
+from garage_lite.services.backup.errors import needs_force
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
 from garage_lite.services.backup.opening import format1, lost_roots, roots
@@ -479,7 +480,7 @@ async def _has_packs(backend: Backend) -> bool:
 async def _check_no_packs(backend: Backend) -> None:
     """A new backup has new keys, and would remove the packs of an earlier one as damaged."""
     if await _has_packs(backend):
-        raise BackupFailed(
+        raise needs_force(
             f"{backend.address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY}"
             " are missing, and nothing can be read without them. Get them back if you can, or pass"
             " --force to discard that data and start a new backup."

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
+from garage_lite.services.backup.errors import needs_force
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.repository.backend import (
@@ -193,7 +194,7 @@ def check_owner(root: Root, claimant: Claimant, location: Location, force: bool 
     if probable_ancestors(root, claimant):
         if force:
             return
-        raise BackupFailed(
+        raise needs_force(
             f"{address} holds the backup of the cluster that this node was restored from. If this"
             " node replaces that cluster, pass --force to continue its backup."
         )
@@ -227,14 +228,14 @@ def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Loc
     if (seen := claimant.seen_at(address, found.root.id if found else "")) is None:
         return
     if found is None and not location.is_folder:
-        raise BackupFailed(
+        raise needs_force(
             f"The backup in {address} is gone: its files were deleted there. Get them back if you"
             " can, or pass --force to start a new backup."
         )
     will_encrypt = location.must_be_encrypted if found is None else found.keys.is_encrypting
     if seen.is_encrypted and not will_encrypt:
         now = "it is empty" if found is None else "it holds one that is not encrypted"
-        raise BackupFailed(
+        raise needs_force(
             f"{address} held an encrypted backup, but now {now}. It may have been replaced, so"
             " nothing was written. Use --encrypt with a new or empty folder, or pass --force to"
             " back up without encryption."
@@ -243,12 +244,12 @@ def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Loc
         return  # The sequence of a lost root is unknown.
     is_own = bool(found.root.generations) and found.root.owner.node == claimant.owner.node
     if found.root.id != seen.id and is_own and not location.is_folder:
-        raise BackupFailed(
+        raise needs_force(
             f"The backup in {address} was replaced by another one of this node. If you put it"
             " there yourself, pass --force to continue from it."
         )
     if found.root.id == seen.id and found.root.sequence < seen.sequence:
-        raise BackupFailed(
+        raise needs_force(
             f"The backup in {address} was rolled back: it is older than what this node last wrote"
             f" there (state {found.root.sequence} instead of {seen.sequence}). Its generations can"
             " still be restored. If you put an older copy there yourself, pass --force to continue"

@@ -16,8 +16,8 @@ from typing import Final
 from garage_lite.core.block.resync import resync_rows
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord
-from garage_lite.core.health.conditions import FROM_BACKUP
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.text.coded import with_code
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.presence import is_missing
 from garage_lite.core.workers.block.resync import failed_entries
@@ -99,7 +99,9 @@ class Healer:
         if self._healed > before:
             count = format_count(self._healed - before, "lost block")
             log.warning("Recovered %s from the backup in %s.", count, location.address)
-            self._node.workers.losses.tracker.note_recovery(FROM_BACKUP + location.address)
+            address = location.address
+            reason = with_code(f"backup: {address}", "recovery.from_backup", address=address)
+            self._node.workers.losses.tracker.note_recovery(reason)
         return is_searched
 
     async def _copy_all(self, location: Location, blocks: list[BlockHash]) -> None:

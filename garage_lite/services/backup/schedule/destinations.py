@@ -31,6 +31,7 @@ from garage_lite.core.limits import (
     BLOCKS_IN_FLIGHT_PER_REQUEST,
     BODY_BYTES_KEPT,
 )
+from garage_lite.core.text.coded import shortened
 from garage_lite.node import Node
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import FolderDisk, Location, normal_address
@@ -129,7 +130,7 @@ class Destinations:
         await self.note(lambda record: record.changed(address, **fields))
 
     async def note_failure(self, address: str, message: str) -> None:
-        failure = FailedRun(self.host.clock.now_ms(), message[:MESSAGE_CHARS_MAX])
+        failure = FailedRun(self.host.clock.now_ms(), shortened(message, MESSAGE_CHARS_MAX))
         await self.note(lambda record: record.failed(address, failure))
 
     # --- reaching a destination

@@ -20,6 +20,7 @@ from garage_lite.core.health.backups import (
     Progress,
     Verification,
 )
+from garage_lite.core.text.coded import code_of, shortened, with_code
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.schedule.destinations import MESSAGE_CHARS_MAX, Destinations
 
@@ -57,8 +58,10 @@ async def back_up(
     await known.note(partial(with_root, address, root))
     if found := root.generations[0].problems:
         # The message is shortened, so the advice goes before the names of the objects.
-        problems = "; ".join(sorted(found, key=lambda each: each.startswith("Incomplete obj")))
-        raise Incomplete(f"{INCOMPLETE} {problems}")
+        problems = sorted(found, key=lambda each: code_of(each) == "backup.incomplete_object")
+        text = f"The backup is incomplete. {'; '.join(problems)}"
+        codes = " ".join(sorted({code for each in found if (code := code_of(each))}))
+        raise Incomplete(with_code(text, INCOMPLETE, problems=codes))
     if (last := schedule.verification) and last.error is not None and not last.is_sample:
         await known.note_fields(address, verification=None)  # it describes an earlier state
     log.info("Backed up into %s; %d bytes were copied", address, copied_bytes)
@@ -110,7 +113,7 @@ async def end_verification(
     """Record the result of a `verify` that was not cancelled."""
     if error is not None:
         log.error("The verification of %s failed: %s", address, error)
-    message = error and error[:MESSAGE_CHARS_MAX]
+    message = error and shortened(error, MESSAGE_CHARS_MAX)
     result = Verification(known.host.clock.now_ms(), message, sample)
     await known.note_fields(address, verification=result)
 

@@ -24,6 +24,7 @@ from garage_lite.core.health.backups import (
     Progress,
 )
 from garage_lite.core.health.losses import LossKind
+from garage_lite.core.text.coded import shortened
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.errors import BackupInUse
@@ -308,7 +309,7 @@ class Runner:
         if has_ended:
             fields["progressed_ms"] = None
         if error is not None and not is_away:
-            new = FailedRun(known.host.clock.now_ms(), error[:MESSAGE_CHARS_MAX])
+            new = FailedRun(known.host.clock.now_ms(), shortened(error, MESSAGE_CHARS_MAX))
             # The early retries of an outage write nothing, so that the node's disk can sleep.
             is_early = not (Kind.RUN in self._requested or schedule.is_due(new.at_ms))
             is_same = failure is not None and failure.message == new.message

@@ -20,6 +20,7 @@ from garage_lite.core.health.backups import (
     FORMER_MEMBERS_STATE,
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
+    OLDER_DAMAGE,
     BackupSchedule,
     CheckPass,
     DamagedGeneration,
@@ -30,12 +31,14 @@ from garage_lite.core.health.backups import (
     check_share,
 )
 from garage_lite.core.health.disks import DiskEvent
+from garage_lite.core.text.coded import with_code
 from garage_lite.node import Node
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.check.repair import VerifyLater
 from garage_lite.services.backup.check.verify import verify
 from garage_lite.services.backup.check.walk import Resumable
 from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.errors import needs_force
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.listing import generations_json
@@ -227,11 +230,13 @@ class Destination:
         try:
             yield
         except NoBackup as error:
-            raise BackupFailed(
-                f"The backup folder {address} is missing or empty. Connect and mount its disk."
-                " For a new disk, set the schedule again."
-                if self._location.is_folder
-                else f"The backup in {address} is gone: its files were deleted there. Get them"
+            if self._location.is_folder:
+                raise BackupFailed(
+                    f"The backup folder {address} is missing or empty. Connect and mount its disk."
+                    " For a new disk, set the schedule again."
+                ) from error
+            raise needs_force(
+                f"The backup in {address} is gone: its files were deleted there. Get them"
                 " back if you can. To start a new backup, set the schedule again with --force."
             ) from error
 
@@ -304,7 +309,8 @@ class Destination:
             self._note(DiskEvent.SCRUB_FINISHED)
         if found.problems and not sample:
             return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
-        return Finding(" ".join(found.advice), False) if found.advice else None
+        advice = with_code(" ".join(found.advice), OLDER_DAMAGE)
+        return Finding(advice, False) if advice else None
 
     def _log_outage(self, cause: str) -> None:
         if cause:

@@ -38,6 +38,7 @@ from garage_lite.core.table.read_merge import MergedRead, ReadResponse, merge_re
 from garage_lite.core.table.schema import is_catalog, is_local
 from garage_lite.core.table.specs import bloom_prefix_of
 from garage_lite.core.tasks import CONCURRENCY_MAX, gather_or_cancel
+from garage_lite.core.text.coded import with_code
 from garage_lite.node import Node
 from garage_lite.services.backup.history import ADVICE, own_losses
 from garage_lite.services.backup.host import InThread
@@ -103,14 +104,18 @@ class ClusterSource(LocalSource):
         )
         problems += self._own_losses
         problems += [
-            f"Node {member.hex()[:16]} has a loss that is not accepted yet. {ADVICE}"
+            with_code(
+                f"Node {member.hex()[:16]} has a loss that is not accepted yet. {ADVICE}",
+                "backup.member_loss",
+            )
             for member in sorted(self._with_losses)
         ]
         if self._lacked_replicas:
-            problems.append(
+            text = (
                 "Too few nodes were reachable to find every acknowledged write in the consistency"
                 f" mode {node.config.consistency_mode}. Start the nodes that are offline"
             )
+            problems.append(with_code(text, "backup.too_few_nodes"))
         return self._origin(parts.history.describe(0, self._losses())[0], problems)
 
     # --- rows

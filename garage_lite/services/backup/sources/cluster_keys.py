@@ -19,6 +19,7 @@ from garage_lite.core.store.keyring.key_file import (
     read_key_file,
 )
 from garage_lite.core.store.keyring.records import KeyRecord
+from garage_lite.core.text.coded import with_code
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupFailed
 
@@ -32,8 +33,11 @@ def collect_keys(
     if keys.ids():
         settings["files"][CLUSTER_KEYS_NAME] = base64.b64encode(encode_key_file(keys)).decode()
     path = config.cluster_key_paths[0]
-    problems = [
-        f"Cluster key {record.id} can't be read from {path}, and encrypted objects need it"
+    problems: list[str] = [
+        with_code(
+            f"Cluster key {record.id} can't be read from {path}, and encrypted objects need it",
+            "backup.key_unreadable",
+        )
         for record in records
         if record.used and record.id not in keys
     ]

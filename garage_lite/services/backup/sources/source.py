@@ -57,6 +57,7 @@ from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.text.coded import with_code
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.history import (
     UNREADABLE_ADVICE,
@@ -276,7 +277,10 @@ class Metadata:
         """Describe the first objects whose rows are incomplete, for a backup of format 1. It
         lacks a block without a reference, although its object needs it."""
         found = self._check("object", REFERENCE_CHECK)
-        problems = [f"Incomplete object: {name} ({text})" for name, text in found.items()]
+        problems: list[str] = [
+            with_code(f"Incomplete object: {name} ({text})", "backup.incomplete_object")
+            for name, text in found.items()
+        ]
         if found and self._check(REFERENCE_CHECK):
             problems.append(
                 "To rebuild what can be derived, stop the node and run"

@@ -163,6 +163,8 @@ class BackupError(TypedDict):
     """When it failed"""
     message: str
     """The cause"""
+    messageCode: NotRequired[str]
+    """Identifies the message, whatever its wording"""
 
 
 class BackupVerification(TypedDict):

@@ -44,6 +44,15 @@ class MultiResponse(TypedDict, Generic[T]):
     """Error messages, by node ID"""
 
 
+class MessageCode(TypedDict, total=False):
+    """Garage Lite: a message as a code and values."""
+
+    messageCode: str
+    """Code of the message"""
+    values: dict[str, object]
+    """The values in the message, by name"""
+
+
 class ErrorDescription(TypedDict):
     """An error's code and message."""
 

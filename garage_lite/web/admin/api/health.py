@@ -2,7 +2,7 @@
 
 from typing import Literal, NotRequired, TypedDict
 
-from garage_lite.web.admin.api.common import Count, DateTime
+from garage_lite.web.admin.api.common import Count, DateTime, MessageCode
 from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
 
 
@@ -15,6 +15,8 @@ class ConditionDetail(TypedDict, total=False):
     """Path of the disk"""
     reason: str
     """Error reported by the system"""
+    reasonCode: MessageCode
+    """Identifies the reason, whatever its wording"""
     percent: Count
     """Free disk space in percent"""
     seconds: int

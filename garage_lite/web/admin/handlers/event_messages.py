@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.health.conditions import HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.text.coded import pack_codes
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.i18n import translate
 
@@ -43,7 +44,7 @@ class AlertMessage(NamedTuple):
 def detail_json(condition: HealthCondition) -> ConditionDetail:
     """Return a condition's detail with the API's type. The core keeps it as stored JSON, which may
     come from another node or release."""
-    stored: Any = condition.detail
+    stored: Any = pack_codes(condition.detail)
     detail: ConditionDetail = stored
     return detail
 

@@ -21,7 +21,7 @@ from garage_lite.core.health.conditions import (
     conditions,
 )
 from garage_lite.core.health.disks import Cause
-from garage_lite.core.health.events import HealthEvent, still_open
+from garage_lite.core.health.events import HealthEvent, read_detail, still_open
 from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
@@ -192,7 +192,7 @@ def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[
     for each in report.get("troubles") or ():
         match each:
             case {"kind": str(kind), "detail": dict(detail)} if kind in _KINDS:
-                found.append(HealthCondition(_KINDS[kind], node, dict(detail)))
+                found.append(HealthCondition(_KINDS[kind], node, read_detail(detail)))
     return found
 
 

@@ -35,9 +35,9 @@ const ServerFields = () => html`<div class="stack">
 /** Return `send`, which wraps a request, and a checkbox that appears once the node has refused the
  * destination with a message that offers the option --force. */
 export function useForce(lastError) {
-  const [isOffered, setOffered] = useState(Boolean(lastError?.message.includes("--force")));
+  const [isOffered, setOffered] = useState(lastError?.messageCode === "backup.needs_force");
   const send = (pending) => pending.catch((error) => {
-    setOffered(error.message.includes("--force"));
+    setOffered(error.coded?.messageCode === "backup.needs_force");
     throw error;
   });
   return [send, isOffered && html`<${Check} label=${t("destination.force")} hint=${t("destination.force_hint")} name="force" />`];

@@ -60,7 +60,7 @@ function Destination({ entry, place, open, reload }) {
   const isPaused = entry.state === "paused";
   const mayRun = isIdle || (entry.state === "verifying" && !entry.isRunRequested);
   const hasBackup = Boolean(lastGood) || entry.generations > 0;
-  const needsForce = lastError?.message.includes("--force");  // The verified backup may be gone.
+  const needsForce = lastError?.messageCode === "backup.needs_force";  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
   return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
     <div><div class="spread"><h3>${titleOf(entry, place)}</h3>

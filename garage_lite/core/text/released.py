@@ -1,0 +1,59 @@
+"""Gives codes to the messages that releases up to 0.3.0 store and send without one.
+
+The sentences here are frozen copies: they never change, whatever becomes of today's messages. This
+is the only module that may match the product's own wording. Call it where a text is loaded or
+received, and test `code_of` from there on.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.core.text.coded import code_of, restored, with_code
+
+_BEGINNINGS: Final = {
+    "backup.incomplete": "The backup is incomplete.",
+    "backup.older_damage": "The generation from",
+    "recovery.from_backup": "backup: ",
+    "recovery.missed_collection": "it was offline for too long",
+    "recovery.out_of_date": "its metadata is new or out of date",
+    "metadata.read_only": "the node started with its metadata on a read-only file system",
+}
+_PARTS: Final = {"backup.needs_force": " --force"}
+_BACKUP_PROBLEMS: Final = {
+    "encrypted objects need it": "backup.key_unreadable",
+    "The node has a loss that is not accepted yet": "backup.own_loss",
+    "has a loss that is not accepted yet": "backup.member_loss",
+    "Too few nodes were reachable": "backup.too_few_nodes",
+    "no reachable node": "backup.blocks_unreachable",
+}
+
+
+def received(text: str, code: object = None) -> str:
+    """Return a stored or transmitted message with its code.
+
+    `code` is the `code_json` that came with the text. Without one, a released sentence gets the
+    code that it has today, and any other text stays plain.
+    """
+    if code_of(text := restored(text, code)):
+        return text
+    names = [name for name, start in _BEGINNINGS.items() if text.startswith(start)]
+    names += [name for name, part in _PARTS.items() if part in text]
+    match next(iter(names), None):
+        case "backup.incomplete" as name:
+            found = (problem for part, problem in _BACKUP_PROBLEMS.items() if part in text)
+            return with_code(text, name, problems=" ".join(found))
+        case "recovery.from_backup" as name:
+            return with_code(text, name, address=text.removeprefix(_BEGINNINGS[name]))
+        case str(name):
+            return with_code(text, name)
+    return text
+
+
+def recognizable(text: str) -> str:
+    """Return a message in words from which `received` gets its code back.
+
+    This is for a format that has no room for a code, because released readers reject more fields.
+    """
+    start = _BEGINNINGS.get(code_of(text) or "", "")
+    return text if text.startswith(start) else f"{start} ({text})"
