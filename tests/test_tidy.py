@@ -35,6 +35,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "core.metrics",
         "core.ports",
         "core.quorum",
+        "core.records",
         "core.schedule",
     ),
     ("core.crdt", "core.paxos"),

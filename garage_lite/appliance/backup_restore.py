@@ -28,6 +28,7 @@ from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
+from garage_lite.core.records import loads, unpack
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import RESTORE_MARKER
@@ -123,7 +124,7 @@ class BackupRestore:
                 is_wanted = wizard.state is WizardState.CLAIMED and wizard.drafts.get("started")
                 if not is_wanted or self._job or not (saved := wizard.drafts.get("backup")):
                     return
-                into, backup = wizard.drafts.get("into", ""), FoundBackup(**json.loads(saved))
+                into, backup = wizard.drafts.get("into", ""), unpack(FoundBackup, loads(saved))
                 if plan := await asyncio.to_thread(load_plan, self._files, into, backup):
                     log.info("The interrupted restore into %s continues", into)
                     return self.start(plan, is_continued=True)

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Any, Final
+from typing import Final
+
+from garage_lite.core.records import stored
 
 CHECKS_MAX: Final = 3
 PERIOD_SECONDS: Final = 7 * 86_400
@@ -25,6 +27,7 @@ class Stage(Enum):
     """The check did not end, and may have left the file system unmounted."""
 
 
+@stored("ages_s stage is_given_up has_metadata has_unrecorded_errors", as_array=True)
 @dataclass(frozen=True, slots=True)
 class CheckHistory:
     """The recent checks of one file system."""
@@ -47,14 +50,3 @@ class CheckHistory:
     def after_working(self, seconds: float) -> CheckHistory:
         ages_s = tuple(age + seconds for age in self.ages_s if age + seconds < PERIOD_SECONDS)
         return replace(self, ages_s=ages_s, is_given_up=self.is_given_up and bool(ages_s))
-
-    def pack(self) -> list[Any]:
-        flags = [self.is_given_up, self.has_metadata, self.has_unrecorded_errors]
-        return [list(self.ages_s), self.stage.value, *flags]
-
-    @classmethod
-    def unpack(cls, stored: Any) -> CheckHistory:
-        """Decode the result of `pack`. Raises ValueError or TypeError."""
-        ages_s, stage, is_given_up, has_metadata, has_errors, *_ = stored
-        flags = (bool(is_given_up), bool(has_metadata), bool(has_errors))
-        return cls(tuple(map(float, ages_s)), Stage(stage), *flags)

@@ -115,7 +115,7 @@ class DiskJobRunner:
     async def load(self) -> None:
         try:
             if (saved := await self._files.read(JOB_NAME)) is not None:
-                self.job = DiskJob.unpack(saved)
+                self.job = DiskJob.from_stored(saved)
         except (OSError, ValueError, KeyError, TypeError) as error:
             log.error("%s.json can't be used: %s", JOB_NAME, error)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -24,8 +24,9 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.findings import Severity
+from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import METALOG
 from garage_lite.server.volumes import require_access
@@ -37,6 +38,16 @@ log = logging.getLogger(__name__)
 REQUEST_NAME: Final = "offline-job"
 _DETAILS_MAX: Final = 100
 _STOP_SECONDS: Final = 1.0
+
+
+@stored("target")
+@dataclass(frozen=True, slots=True)
+class OfflineRequest:
+    kind: str
+    state: str
+    """ "requested", or "running" once the job has begun."""
+    target: str = ""
+    """Where an earlier release was asked to move the data."""
 
 
 class JobRunner:
@@ -51,7 +62,9 @@ class JobRunner:
     ) -> None:
         self._host, self._settings, self._start_node = host, settings, start_node
         self._disk_jobs, disk_jobs.is_repairing = disk_jobs, lambda: self.uses_files
-        self._files = JobFiles(host.files, settings.path.rpartition("/")[0])
+        self._store = JobStore(
+            OfflineRequest, JobFiles(host.files, settings.path.rpartition("/")[0])
+        )
         self._runner = WorkerRunner(host.clock, clock_is_sane=bool)  # Nothing is scheduled.
         self._has_move = False
         self.running: Job | None = None
@@ -62,7 +75,7 @@ class JobRunner:
     async def request(self, job: OfflineJob) -> bool:
         if self.job is not None and self.job.state is JobState.RUNNING:
             raise Conflict("Another repair or move is running.")
-        await self._save(job, "requested")
+        await self._store.save(REQUEST_NAME, OfflineRequest(job.kind, "requested"))
         self.job = job
         return self._settings.restart()
 
@@ -78,17 +91,17 @@ class JobRunner:
     async def start_requested(self) -> None:
         """Start the job that the previous process saved, or report that it was interrupted."""
         try:
-            if (saved := await self._files.read(REQUEST_NAME)) is None:
+            if (saved := await self._store.read(REQUEST_NAME)) is None:
                 return
-            job = OfflineJob(saved["kind"])
-            if (job.kind, saved["state"]) == ("move", "requested"):
-                await self._request_move(job, saved["target"])
-            elif saved["state"] == "requested":
+            job = OfflineJob(saved.kind)
+            if (job.kind, saved.state) == ("move", "requested"):
+                await self._request_move(job, saved.target)
+            elif saved.state == "requested":
                 self.start(job)
             else:
                 job.state, job.results, self.job = JobState.FAILED, ["interrupted"], job
-                await self._files.remove(REQUEST_NAME)
-        except (OSError, ValueError, KeyError, TypeError) as error:
+                await self._store.remove(REQUEST_NAME)
+        except (OSError, ValueError) as error:
             log.error("%s.json can't be used: %s", REQUEST_NAME, error)
 
     async def _request_move(self, job: OfflineJob, target: str) -> None:
@@ -100,20 +113,20 @@ class JobRunner:
         except (GarageLiteError, OSError) as error:
             log.error("The move failed: %s", error)
             job.state, job.failure, self.job = JobState.FAILED, str(error), job
-            await self._files.remove(REQUEST_NAME)
+            await self._store.remove(REQUEST_NAME)
 
     async def follow_move(self) -> None:
         """Remove an earlier release's request for a move once the disk job has ended."""
         if self._has_move:
             await self._disk_jobs.wait()
-            await self._files.remove(REQUEST_NAME)
+            await self._store.remove(REQUEST_NAME)
 
     async def stop(self) -> None:
         await self._runner.stop(_STOP_SECONDS)
 
     async def _work(self, job: OfflineJob) -> None:
         assert self.running is not None
-        await self._save(job, "running")
+        await self._store.save(REQUEST_NAME, OfflineRequest(job.kind, "running"))
         await asyncio.to_thread(self._repair, job, self.running.check_canceled)
 
     async def _finish(self, job: OfflineJob, state: JobState, error: str | None) -> None:
@@ -122,13 +135,9 @@ class JobRunner:
         job.failure, self.uses_files = error or "", False
         try:
             await self._start_node()
-            await self._files.remove(REQUEST_NAME)
+            await self._store.remove(REQUEST_NAME)
         finally:
             job.state = state
-
-    async def _save(self, job: OfflineJob, state: str) -> None:
-        saved = {"kind": job.kind, "target": "", "state": state}
-        await self._files.save(REQUEST_NAME, saved)
 
     def _config(self) -> Config:
         """Load the configuration. Raises DataDirError if a disk is missing, because a repair would

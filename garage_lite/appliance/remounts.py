@@ -24,6 +24,7 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import ConditionKind
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskState
 from garage_lite.core.ports import Clock, Files
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.tasks import TaskSet
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
@@ -112,8 +113,8 @@ class Remounts:
         """Begin the checks that the previous process asked for. Call it before the node starts."""
         try:
             stored = await self._saved.read(HISTORY_NAME) or {}
-            self._histories = {name: CheckHistory.unpack(each) for name, each in stored.items()}
-        except (OSError, ValueError, TypeError, AttributeError) as error:
+            self._histories = unpack(dict[str, CheckHistory], stored)
+        except (OSError, ValueError) as error:
             log.error("%s.json can't be used: %s", HISTORY_NAME, error)
         for name, history in list(self._histories.items()):
             if history.stage is Stage.CHECKING:
@@ -319,7 +320,7 @@ class Remounts:
         if not history.ages_s:
             del self._histories[name]
         try:
-            await self._saved.save(HISTORY_NAME, {n: h.pack() for n, h in self._histories.items()})
+            await self._saved.save(HISTORY_NAME, {n: pack(h) for n, h in self._histories.items()})
         except OSError as error:
             log.error("%s.json can't be written: %s", HISTORY_NAME, error)
             return False

@@ -7,33 +7,29 @@ without the file, or with that of another backup, is never written to unasked.
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict, replace
 from typing import Final
 
 from garage_lite.appliance.data_locations import METADATA
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files
-from garage_lite.web.console.state.machine import BackupAccess, FoundBackup, RestorePlan
+from garage_lite.core.records import dumps, loads, pack, unpack
+from garage_lite.web.console.state.machine import FoundBackup, RestorePlan
 
 PLAN_NAME: Final = "restore-plan.json"
 
 
 def save_plan(files: Files, plan: RestorePlan) -> None:
     """Raises OSError."""
-    replace_whole(files, f"{plan.into}/{METADATA}", PLAN_NAME, json.dumps(asdict(plan)).encode())
+    replace_whole(files, f"{plan.into}/{METADATA}", PLAN_NAME, dumps(pack(plan)))
 
 
 def load_plan(files: Files, into: str, backup: FoundBackup) -> RestorePlan | None:
     """Return None unless `into` has a readable plan for this backup."""
     try:
-        saved = json.loads(read_whole(files, f"{into}/{METADATA}/{PLAN_NAME}", MIB) or b"")
-        access = BackupAccess(**saved.pop("access"))
-        if access.credentials is not None:
-            access = replace(access, credentials=(access.credentials[0], access.credentials[1]))
-        plan = RestorePlan(**saved | {"backup": FoundBackup(**saved["backup"]), "access": access})
-    except (OSError, ValueError, TypeError, LookupError, AttributeError):
+        content = read_whole(files, f"{into}/{METADATA}/{PLAN_NAME}", MIB)
+        plan = unpack(RestorePlan, loads(content or b""))
+    except (OSError, ValueError):
         return None
     return plan if (plan.backup, plan.into) == (backup, into) else None
 

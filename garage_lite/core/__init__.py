@@ -6,6 +6,7 @@ nothing of HTTP, S3's wire format or the command line.
     limits      resource limits and the memory budget
     ports       interfaces to the clock, randomness and the file system
     codec       canonical row serialization
+    records     the stored form of the records of jobs and services
     crdt        last-writer-wins register and map
     hlc         hybrid logical clock
     quorum      quorum sizes

@@ -11,10 +11,11 @@ directory can therefore update it, and the disk writes it atomically.
 
 from __future__ import annotations
 
-import json
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final
+
+from garage_lite.core.records import dumps, loads, pack, stored, unpack
 
 TRIES_MAX: Final = 2
 """Number of trials that may be interrupted, for example by a power failure, before the update is
@@ -52,6 +53,7 @@ class TrialState(Enum):
     FINAL = "final"
 
 
+@stored("stage")
 @dataclass(frozen=True, slots=True)
 class UpdateRecord:
     version: str
@@ -102,18 +104,15 @@ def trial_state(record: UpdateRecord | None, version: str, *, is_promoted: bool)
 
 def encode(record: UpdateRecord) -> bytes:
     """Encode a record as one sector."""
-    fields = asdict(record) | {"stage": record.stage.value, "why": record.why[:_WHY_CHARS_MAX]}
-    text = json.dumps(fields).encode()
-    while len(text) >= RECORD_BYTES:  # JSON escapes each non-ASCII letter to 6 bytes
-        fields["why"] = str(fields["why"])[:-20]
-        text = json.dumps(fields).encode()
+    why = record.why[:_WHY_CHARS_MAX]
+    while len(text := dumps(pack(replace(record, why=why)))) >= RECORD_BYTES and why:
+        why = why[:-20]  # JSON escapes each non-ASCII letter to 6 bytes.
     return text.ljust(RECORD_BYTES - 1) + b"\n"
 
 
 def decode(data: bytes) -> UpdateRecord | None:
     """Decode a record. Return None if it is missing or invalid."""
     try:
-        fields = json.loads(data)
-        return UpdateRecord(**(fields | {"stage": UpdateStage(fields["stage"])}))
-    except (ValueError, TypeError, KeyError):
+        return unpack(UpdateRecord, loads(data))
+    except ValueError:
         return None

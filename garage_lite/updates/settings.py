@@ -3,18 +3,20 @@ so that the wizard can store it before there is a node."""
 
 from __future__ import annotations
 
-import json
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads, pack, stored, unpack
 
 FILE: Final = "updates.json"
 MODES: Final = ("install", "notify", "off")
 UTC_OFFSETS: Final = range(-12 * 60, 14 * 60 + 1)
 
 
+@stored("mode utc_offset_minutes tried", as_array=False, is_checked=True)
 class UpdateSettings(NamedTuple):
     mode: str = "off"
     utc_offset_minutes: int | None = None
@@ -30,17 +32,15 @@ def load_settings(files: Files, directory: str) -> UpdateSettings:
     content = read_whole(files, f"{directory}/{FILE}", 4 * KIB)
     if content is None:
         return UpdateSettings()
-    match stored := json.loads(content):
-        case {"mode": mode, "utc_offset_minutes": int() | None as offset, "tried": str(tried)} if (
-            mode in MODES
-        ):
-            return UpdateSettings(mode, offset, tried, str(stored.get("newest", "")))
+    with suppress(ValueError):
+        if (settings := unpack(UpdateSettings, loads(content))).mode in MODES:
+            return settings
     raise ValueError(f"{FILE} is damaged")
 
 
 def save_settings(files: Files, directory: str, settings: UpdateSettings) -> None:
     """The file is durable on return. Raises OSError."""
-    replace_whole(files, directory, FILE, json.dumps(settings._asdict()).encode())
+    replace_whole(files, directory, FILE, dumps(pack(settings)))
 
 
 def change_utc_offset(files: Files, directory: str, minutes: int) -> None:

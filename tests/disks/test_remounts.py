@@ -12,6 +12,7 @@ from garage_lite.appliance.remounts import HISTORY_NAME, SETTLE_SECONDS, Remount
 from garage_lite.core.disk.fs.files import JournalFile
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
+from garage_lite.core.records import pack, unpack
 from garage_lite.privileged import disks as host_disks
 from garage_lite.privileged.commands import CommandResult
 from garage_lite.privileged.protocol import Refused, encode_line, read_request
@@ -195,7 +196,7 @@ def test_checks_stop_counting_after_a_week_of_working():
     history = CheckHistory()
     for _ in range(3):
         history = history.after_working(86_400).with_check(has_metadata=False)
-    history = CheckHistory.unpack(history.pack())
+    history = unpack(CheckHistory, pack(history))
     assert not history.after_working(5 * 86_400 - 1).may_check
     assert history.after_working(5 * 86_400).may_check
 

@@ -55,7 +55,7 @@ def _load(source: str) -> DiskJob | None:
     path = f"{_directory(source)}/{JOB_NAME}.json"
     try:
         content = read_whole(LocalFiles(), path)
-        return None if content is None else DiskJob.unpack(json.loads(content))
+        return None if content is None else DiskJob.from_stored(json.loads(content))
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise CommandFailed(f"can't read {path}: {error}") from error
 

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.records import pack, stored, unpack
 
 TAG = 1
 DAY_US: Final = 86_400_000_000
@@ -65,11 +66,11 @@ class ScrubGaps(NamedTuple):
     canceled: bool = False
 
     def encode(self) -> bytes:
-        return encode(TAG, list(self))
+        return encode(TAG, pack(self))
 
     @classmethod
     def decode(cls, data: bytes | None) -> ScrubGaps:
-        return cls() if data is None else cls(*decode(data, TAG))
+        return cls() if data is None else unpack(cls, decode(data, TAG))
 
     def describe(self) -> list[str]:
         texts = (
@@ -82,6 +83,7 @@ class ScrubGaps(NamedTuple):
         return [text for text, has_gap in zip(texts, self, strict=True) if has_gap]
 
 
+@stored("directory leaf completed_us corruptions", as_array=True)
 @dataclass(frozen=True, slots=True)
 class ScrubState:
     """The scrub state that persists across restarts."""
@@ -101,13 +103,11 @@ class ScrubState:
     """Number of corrupt blocks found since the node was created."""
 
     def encode(self) -> bytes:
-        fields = (self.directory, self.leaf, self.completed_us, self.corruptions)
-        return encode(TAG, [int(self.phase), self.due_us, *fields])
+        return encode(TAG, pack(self))
 
     @classmethod
     def decode(cls, data: bytes) -> ScrubState:
-        phase, due_us, directory, leaf, completed_us, corruptions = decode(data, TAG)
-        return cls(ScrubPhase(phase), due_us, directory, leaf, completed_us, corruptions)
+        return unpack(cls, decode(data, TAG))
 
     @property
     def pack(self) -> bytes | None:

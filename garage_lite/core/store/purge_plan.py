@@ -6,9 +6,11 @@ from typing import NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.records import stored
 from garage_lite.core.store.restore_plan import CLOCK_TOLERANCE_MS
 
 
+@stored(as_array=False)
 class PurgeScope(NamedTuple):
     """The writes to remove."""
 

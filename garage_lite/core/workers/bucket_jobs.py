@@ -7,17 +7,17 @@ an interrupted one is finished by starting it again. One that saves a position c
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.records import pack, stored
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
@@ -26,7 +26,7 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import RestoreWarning
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 
 log = logging.getLogger(__name__)
@@ -42,8 +42,8 @@ EXAMPLES_MAX: Final = 10
 FAILURES_MAX: Final = 100
 """Maximum failed keys that a report names. All are counted."""
 RETRY_SECONDS: Final = 2.0
-POSITION: Final = "position"
-"""The key in a saved report's request, where earlier releases ignore it."""
+_POSITION: Final = "position"
+"""Version 0.3.0 continues a job from this key of its request."""
 _INTERRUPTED: Final = (
     "The job was interrupted when the node stopped, and its last changes may not be counted. Run it"
     " again to finish it."
@@ -75,6 +75,7 @@ class KeyTally:
             self.examples.append(text)
 
 
+@stored("state tallies writers", transient="can_continue")
 @dataclass(slots=True)
 class BucketReport:
     kind: str
@@ -94,29 +95,18 @@ class BucketReport:
     """By action."""
     writers: dict[str, KeyTally] = field(default_factory=dict)
     """All writes in a purge's period by access key, or "", including those that it leaves alone."""
+    can_continue: bool = False
+    """Whether the node stopped while the job ran, and it has a position."""
 
     @property
-    def can_continue(self) -> bool:
-        return self.error == _INTERRUPTED and POSITION in self.request
+    def position(self) -> dict[str, Any]:
+        """The stored form of the job's `position` at its last checkpoint."""
+        return dict(self.request.get(_POSITION, {}))
 
     def add_failure(self, key: bytes, reason: str) -> None:
         self.failed += 1
         if len(self.failures) < FAILURES_MAX:
             self.failures.append((_text(key), reason))
-
-    @classmethod
-    def unpack(cls, data: Any) -> BucketReport:
-        """Raises TypeError, ValueError or AttributeError if `data` is not from `asdict`."""
-        self = cls(**data)
-        self.state = JobState(self.state)
-        if self.state is JobState.RUNNING:
-            self.state, self.error = JobState.FAILED, _INTERRUPTED
-        self.warnings = [RestoreWarning(*each) for each in self.warnings]
-        self.tallies, self.writers = (
-            {name: KeyTally(**each) for name, each in data[part].items()}
-            for part in ("tallies", "writers")
-        )
-        return self
 
 
 def _text(key: bytes) -> str:
@@ -134,6 +124,8 @@ class BucketJob(ABC):
     """See `Job`."""
     job: Job
     """Set when the job starts."""
+    position: Any = None
+    """The record that the job needs to continue after a restart, if it can."""
 
     def __init__(
         self, services: JobServices, bucket: BucketId, request: dict[str, Any], preview: bool
@@ -142,7 +134,6 @@ class BucketJob(ABC):
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
         self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
         self.bucket, self.is_preview, self._services = bucket, preview, services
-        self.saved: dict[str, Any] | None = None
 
     @abstractmethod
     async def run(self) -> None:
@@ -155,14 +146,11 @@ class BucketJob(ABC):
     @abstractmethod
     def progress(self) -> str: ...
 
-    def saved_position(self) -> dict[str, Any] | None:
-        """Return what the job needs to continue after a restart, if it can."""
-        return None
-
-    def document(self) -> dict[str, Any]:
-        if (position := self.saved_position()) is not None:
-            self.report.request[POSITION] = position
-        return asdict(self.report)
+    def current_report(self) -> BucketReport:
+        """Return the report, with the present position."""
+        if self.position is not None:
+            self.report.request[_POSITION] = pack(self.position)
+        return self.report
 
     def take_over(self, report: BucketReport) -> None:
         """Continue the report of an interrupted job. Call this before the job starts."""
@@ -189,29 +177,26 @@ class BucketJobs:
     """The running and recent jobs of one node."""
 
     def __init__(self, services: JobServices, runner: WorkerRunner, files: JobFiles) -> None:
-        self.services, self._runner, self._files = services, runner, files
-        self._reports: list[BucketReport] = []
+        self.services, self._runner = services, runner
+        self._store = JobStore(BucketReport, files)
         self._running: dict[str, BucketJob] = {}
-        self._displaced: list[str] = []
-        """The reports whose files the next job removes."""
 
     async def load(self) -> BucketJobs:
         """Read the saved reports. Jobs must run even if that fails."""
         try:
-            for name, document in (await self._files.load()).items():
-                try:
-                    self._reports.append(BucketReport.unpack(document))
-                except (TypeError, ValueError, LookupError, AttributeError):
-                    log.error("The report %s is damaged and is ignored", name)
-                    self._displaced.append(name)
+            await self._store.load(lambda report: report.started_ms)
         except OSError as error:
             log.error("The reports of restores and purges can't be read: %s", error)
-        self._reports.sort(key=lambda report: report.started_ms)
+        for name in self._store.damaged:
+            log.error("The report %s is damaged and is ignored", name)
+        for report in self._store.running():
+            report.state, report.error = JobState.FAILED, _INTERRUPTED
+            report.can_continue = _POSITION in report.request
         return self
 
     def of(self, bucket: BucketId | None, kind: str) -> list[BucketReport]:
         """Return the reports of one kind of a bucket's jobs, or of all, newest first."""
-        reports = (each for each in reversed(self._reports) if each.kind == kind)
+        reports = (each for each in reversed(self._store.records.values()) if each.kind == kind)
         return [each for each in reports if bucket is None or each.bucket_id == bucket.hex()]
 
     def running(self, report: BucketReport) -> BucketJob | None:
@@ -229,19 +214,16 @@ class BucketJobs:
         """
         report = new.report
         for other in (each for each in self._running.values() if each.bucket == new.bucket):
-            asked = [each.request | {POSITION: None} for each in (other.report, report)]
+            asked = [each.request | {_POSITION: None} for each in (other.report, report)]
             if asked[0] == asked[1] and other.is_preview == new.is_preview:
                 return other.report
             if not (new.is_preview or other.is_preview):
                 raise OperationAborted(other.busy_message)
         if len(self._running) >= RUNNING_MAX:
             raise TooBusy(f"{RUNNING_MAX} restores or previews are running on this node already.")
-        self._reports = [each for each in self._reports if each is not report]
-        report.state, report.error = JobState.RUNNING, None
-        while len(self._reports) >= JOBS_MAX:
-            ended = (each for each in self._reports if each.id not in self._running)
-            self._reports.remove(oldest := min(ended, key=lambda each: not each.is_preview))
-            self._displaced += [] if oldest.is_preview else [oldest.id]
+        report.state, report.error, report.can_continue = JobState.RUNNING, None, False
+        self._store.add(report.id, report)
+        self._store.make_room(JOBS_MAX, partial(min, key=lambda each: not each.is_preview))
         new.job = Job(
             new.name,
             partial(self._run, new),
@@ -252,37 +234,27 @@ class BucketJobs:
             is_cooperative=new.is_cooperative,
             stays_listed=True,
         )
-        self._reports.append(report)
         self._running[report.id] = new
         self._runner.start_job(new.job)
         return report
 
     async def _save(self, running: BucketJob) -> None:
-        """A job that waits writes nothing, so that the disk can sleep."""
-        if (document := running.document()) != running.saved:
-            await self._files.save(running.report.id, document)
-            running.saved = document
+        await self._store.save(running.report.id, running.current_report())
 
     async def _run(self, running: BucketJob) -> None:
-        with contextlib.suppress(OSError):  # A later start finds the file, and displaces it again.
-            while self._displaced:
-                await self._files.remove(self._displaced.pop())
+        await self._store.clean(with_damaged=True)
         await running.job.checkpoint()
         await running.run()
         if failed := running.report.failed:
             running.job.failure = f"{format_count(failed, 'object')} failed."
 
     async def _finish(self, ended: BucketJob, state: JobState, error: str | None) -> None:
-        report, document = ended.report, ended.document()
+        report = ended.current_report()
         try:
             if not report.is_preview:
                 summary, outcome = ended.summary(), error or state
                 ended.log.info("%s: %s, %d failed: %s", ended.name, summary, report.failed, outcome)
-                await self._files.save(report.id, document | {"state": state, "error": error})
-        except OSError:
-            # The earlier checkpoint would be taken for an interrupted job.
-            await self._files.remove(report.id)
-            raise
+                await self._store.finish(report.id, replace(report, state=state, error=error))
         finally:
             report.state, report.error = state, error
             del self._running[report.id]

@@ -26,6 +26,7 @@ from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import writer_of
 from garage_lite.core.model.vault import vault_locks
+from garage_lite.core.records import pack
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
 from garage_lite.core.store.objects.delete import DeleteKey
@@ -75,7 +76,7 @@ class PurgeJob(BucketJob):
         self, services: JobServices, bucket: Bucket, scope: PurgeScope, *, preview: bool
     ) -> None:
         """Raises NotAllowedHere or InvalidArgument."""
-        super().__init__(services, bucket.id, scope._asdict(), preview)
+        super().__init__(services, bucket.id, pack(scope), preview)
         check_purge_versioning(bucket)
         check_scope(scope, now_ms := self.report.started_ms)
         self.scope = scope

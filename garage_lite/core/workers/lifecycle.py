@@ -29,6 +29,7 @@ from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.rowkeys import Table, in_bucket
 from garage_lite.core.ports import Clock
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.runtime.runner import (
@@ -114,12 +115,12 @@ class LifecycleRun(NamedTuple):
     aborted: int = 0
 
     def encode(self) -> bytes:
-        packed: bytes = msgpack.packb([1, *self])
+        packed: bytes = msgpack.packb([1, *pack(self)])
         return packed
 
     @classmethod
     def decode(cls, data: bytes | None) -> LifecycleRun:
-        return cls() if data is None else cls(*msgpack.unpackb(data)[1:])
+        return cls() if data is None else unpack(cls, msgpack.unpackb(data)[1:])
 
 
 class LifecycleWorker:

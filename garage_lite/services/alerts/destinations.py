@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from garage_lite.core.records import stored, unpack
 from garage_lite.services.alerts.webhook import Mail, Webhook, post
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
 
@@ -14,6 +15,7 @@ LANGUAGES: Final = ("en", "fr")
 CHANNELS: Final = ("webhook", "mail")
 
 
+@stored("channels language cluster node name tested", is_checked=True)
 @dataclass(frozen=True, slots=True)
 class Destinations:
     channels: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
@@ -29,20 +31,14 @@ class Destinations:
     """When a test alert on another node last ended each channel's failure."""
 
     @classmethod
-    def unpack(cls, packed: Any) -> Destinations:
-        """Decode the result of `dataclasses.asdict`. Anything else gives no destinations."""
-        match packed:
-            case {
-                "channels": dict(channels),
-                "language": str(language),
-                "cluster": str(cluster),
-                "node": str(node),
-                "name": str(name),
-                "tested": dict(tested),
-            } if language in LANGUAGES:
-                known = {each: channels[each] for each in CHANNELS if each in channels}
-                return cls(known, language, cluster, node, name, tested)
-        return cls()
+    def restored(cls, packed: Any) -> Destinations:
+        """Decode the stored form. Anything else gives no destinations."""
+        try:
+            found = unpack(cls, packed)
+        except ValueError:
+            return cls()
+        known = {name: each for name, each in found.channels.items() if name in CHANNELS}
+        return replace(found, channels=known) if found.language in LANGUAGES else cls()
 
     def revision(self, channel: str) -> str:
         """Return a digest of a channel's settings, or "" if it is off."""
@@ -57,8 +53,8 @@ class Destinations:
         """Send a message on a channel that is on, or only to some recipients. Raises NotSent."""
         settings = self.channels[channel]
         if channel == "webhook":
-            await post(Webhook(**settings), message)
+            await post(unpack(Webhook, settings), message)
         else:
             from garage_lite.services.alerts.mail import mail
 
-            await mail(Mail(**{**settings, "to": only_to or tuple(settings["to"])}), message)
+            await mail(unpack(Mail, settings | {"to": only_to or settings["to"]}), message)

@@ -12,13 +12,14 @@ import logging
 import threading
 from collections.abc import Sequence
 from concurrent.futures import Future
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.health.conditions import ConditionKind
 from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
 from garage_lite.core.ports import Clock, Files
+from garage_lite.core.records import pack
 from garage_lite.services.alerts.destinations import CHANNELS, Destinations
 from garage_lite.services.alerts.outbox import Outbox
 from garage_lite.services.alerts.state_files import StateFile
@@ -72,7 +73,9 @@ class Dispatcher:
             outbox.restore(stored.get(channel), *now, is_refused=is_refused)
         if keeps_channels:
             self._channels_file = StateFile(files, directory, CHANNELS_NAME)
-            self.destinations = Destinations.unpack(self._channels_file.load().get("destinations"))
+            self.destinations = Destinations.restored(
+                self._channels_file.load().get("destinations")
+            )
             for channel in self.destinations.channels:
                 self._outboxes[channel].configure(self.destinations.revision(channel))
 
@@ -216,7 +219,7 @@ class Dispatcher:
 
     def _channels_document(self) -> dict[str, Any]:
         destinations = self.destinations
-        return {"destinations": asdict(destinations)} if destinations.channels else {}
+        return {"destinations": pack(destinations)} if destinations.channels else {}
 
     def _queue_document(self) -> dict[str, Any]:
         with self._lock:

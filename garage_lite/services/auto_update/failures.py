@@ -3,13 +3,13 @@ report. The file is written only when this changes, so an idle disk can sleep.""
 
 from __future__ import annotations
 
-import json
 import logging
 from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads, pack, stored, unpack
 
 log = logging.getLogger(__name__)
 
@@ -21,6 +21,7 @@ _TIMES_MS: Final = range(2**47)
 """The times that can be shown as a date."""
 
 
+@stored(as_array=False, is_checked=True)
 class Failures(NamedTuple):
     failing_since_ms: int | None = None
     """When the first of the checks since the last good one failed."""
@@ -55,14 +56,10 @@ def load_failures(files: Files, directory: str) -> Failures:
     """A file that can't be read counts as none, because the next failures write it again."""
     try:
         content = read_whole(files, f"{directory}/{FILE}", 64 * KIB)
-        stored = {} if content is None else json.loads(content)
-        found = Failures(*map(stored.get, Failures._fields))
-        times, texts = found[:2], found[2:]
-        if not all(each is None or (type(each) is int and each in _TIMES_MS) for each in times):
+        found = Failures() if content is None else unpack(Failures, loads(content))
+        if any((each or 0) not in _TIMES_MS for each in (found.failing_since_ms, found.checked_ms)):
             raise ValueError("a time is wrong")
-        if not all(isinstance(each, str | None) for each in texts):
-            raise ValueError("a text is wrong")
-    except (ValueError, AttributeError, OSError) as error:
+    except (ValueError, OSError) as error:
         log.warning("%s is damaged, and is ignored (%s)", FILE, error)
         return Failures()
     return found
@@ -70,4 +67,4 @@ def load_failures(files: Files, directory: str) -> Failures:
 
 def save_failures(files: Files, directory: str, failures: Failures) -> None:
     """The file is durable on return. Raises OSError."""
-    replace_whole(files, directory, FILE, json.dumps(failures._asdict()).encode())
+    replace_whole(files, directory, FILE, dumps(pack(failures)))

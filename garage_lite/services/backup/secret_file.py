@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import unicodedata
 from collections.abc import Collection
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
@@ -15,6 +14,7 @@ from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.health.backups import SECRETS_NAME, PassphraseRequired, ScheduleOptions
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads, pack, stored, unpack
 from garage_lite.services.backup.passphrase import as_generated, normal_passphrase
 
 log = logging.getLogger(__name__)
@@ -23,10 +23,11 @@ UNSCHEDULED_MAX: Final = 32
 """Unconfirmed passphrases that are kept for destinations that are no longer scheduled."""
 FORMER_MAX: Final = 4
 _FORMER: Final = "\0former "
-"""Former passphrases are stored as entries of their own, whose keys add this to the address. An
-older release refuses unknown fields."""
+"""Former passphrases are stored as entries of their own, whose keys add this to the address. That
+is where version 0.3.0 keeps them."""
 
 
+@stored(transient="former")
 @dataclass(frozen=True, slots=True)
 class Secrets:
     """The secrets of one destination."""
@@ -39,13 +40,6 @@ class Secrets:
     session_token: str = field(default="", repr=False)
     former: tuple[str, ...] = field(default=(), repr=False)
     """Earlier passphrases, newest first. A disk that was away during a change still has one."""
-
-    def pack(self) -> dict[str, object]:
-        data = asdict(self)
-        del data["former"]
-        if not self.session_token:  # An older release refuses unknown fields.
-            del data["session_token"]
-        return data
 
     @property
     def credentials(self) -> tuple[str, ...] | None:
@@ -94,7 +88,7 @@ def with_confirmed(content: bytes, typed: str) -> bytes:
     """Return a secret file in which the passphrase that the owner has typed is confirmed."""
     try:
         by_address = _decode(content)
-    except (ValueError, TypeError, AttributeError):  # The node reports that when it starts.
+    except ValueError:  # The node reports that when it starts.
         return content
     for address, each in by_address.items():
         if each.passphrase == normal_passphrase(typed):
@@ -106,7 +100,7 @@ def with_passphrase(content: bytes, address: str, typed: str) -> bytes:
     """Return a secret file in which a destination has the passphrase that the owner has typed."""
     try:
         by_address = _decode(content)
-    except (ValueError, TypeError, AttributeError):  # The node reports that when it starts.
+    except ValueError:  # The node reports that when it starts.
         return content
     secrets = by_address.get(address, Secrets()).succeeded_by(typed, is_unconfirmed=False)
     return _encode({**by_address, address: secrets})
@@ -114,8 +108,8 @@ def with_passphrase(content: bytes, address: str, typed: str) -> bytes:
 
 def _decode(content: bytes) -> dict[str, Secrets]:
     by_address: dict[str, Secrets] = {}
-    for key, fields in json.loads(content).items():
-        each, (address, is_former, _) = Secrets(**fields), key.partition(_FORMER)
+    for key, each in unpack(dict[str, Secrets], loads(content)).items():
+        address, is_former, _ = key.partition(_FORMER)
         if not is_former:
             by_address[address] = each
         elif (own := by_address.get(address)) and each.passphrase:
@@ -124,11 +118,11 @@ def _decode(content: bytes) -> dict[str, Secrets]:
 
 
 def _encode(by_address: dict[str, Secrets]) -> bytes:
-    entries = {address: each.pack() for address, each in by_address.items()}
+    entries = {address: pack(each) for address, each in by_address.items()}
     for address, each in by_address.items():
         for number, former in enumerate(each.former):
-            entries[f"{address}{_FORMER}{number}"] = Secrets(former).pack()
-    return json.dumps(entries, indent=1).encode()
+            entries[f"{address}{_FORMER}{number}"] = pack(Secrets(former))
+    return dumps(entries, indent=1)
 
 
 class SecretFile:
@@ -143,7 +137,7 @@ class SecretFile:
         self._saving = asyncio.Lock()
         try:
             self._by_address = _decode(read_whole(files, self._path, MIB) or b"{}")
-        except (OSError, ValueError, TypeError, AttributeError) as error:
+        except (OSError, ValueError) as error:
             log.error("%s can't be read (%s)", self._path, type(error).__name__)
             self._is_unread = True
 

@@ -13,13 +13,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection
-from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.ports import Clock, Files
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.certificates.lego import Issued, remove_tree
 from garage_lite.services.certificates.names import CERTIFICATES_MAX, wildcard_of
@@ -44,8 +44,8 @@ class CertificateStore:
         """Read the files. Whatever is damaged is logged and will be obtained again."""
         try:
             saved = await self._job_files.read(RECORDS_NAME) or {}
-            self.records = {name: CertificateRecord(**each) for name, each in saved.items()}
-        except (OSError, ValueError, TypeError, AttributeError) as error:
+            self.records = unpack(dict[str, CertificateRecord], saved)
+        except (OSError, ValueError) as error:
             log.error("%s.json can't be read: %s", self._directory / RECORDS_NAME, error)
         for name, record in list(self.records.items()):
             try:
@@ -101,7 +101,7 @@ class CertificateStore:
 
     async def save(self) -> None:
         """Write the records. Raises OSError."""
-        records = {name: asdict(record) for name, record in self.records.items()}
+        records = {name: pack(record) for name, record in self.records.items()}
         await self._job_files.save(RECORDS_NAME, records)
 
     async def prune(self, needed: Collection[str]) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from garage_lite.core.records import stored
 from garage_lite.services.certificates.diagnosis import Observations, Reply, is_public
 
 FAILURES_TO_ALERT: Final = 3
@@ -17,6 +18,7 @@ FAILURES_TO_ALERT: Final = 3
 _REACHED, _MATCHED = "reached", "matched"
 
 
+@stored("domain evidence failures problem", is_checked=True)
 @dataclass(frozen=True, slots=True)
 class DomainHistory:
     domain: str = ""

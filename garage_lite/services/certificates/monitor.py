@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict
 from typing import Final
 
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -39,13 +39,8 @@ class DomainMonitor:
     async def load(self) -> None:
         try:
             if saved := await self._files.read(HISTORY_NAME):
-                self.history = self._saved = DomainHistory(
-                    saved["domain"],
-                    dict(saved["evidence"]),
-                    int(saved["failures"]),
-                    str(saved["problem"]),
-                )
-        except (OSError, ValueError, TypeError, KeyError) as error:
+                self.history = self._saved = unpack(DomainHistory, saved)
+        except (OSError, ValueError) as error:
             log.error("The earlier checks of the domain can't be read: %s", error)
 
     def start(self, domain: str) -> None:
@@ -82,7 +77,7 @@ class DomainMonitor:
         else:
             self.confirm(seen)
         if (history := self.history) != self._saved:
-            await self._files.save(HISTORY_NAME, asdict(history))
+            await self._files.save(HISTORY_NAME, pack(history))
             self._saved = history
 
     async def _end_check(self, state: JobState, error: str | None) -> None:

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
@@ -20,6 +19,7 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whol
 from garage_lite.core.errors import BadRequest, ConfigError, DataDirError, GarageLiteError
 from garage_lite.core.model.host_names import HostConflict, console_host, is_under, site_host
 from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.records import dumps, loads, pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.host_names import HostNames, all_conflicts
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -96,7 +96,7 @@ class CertificateStatus(NamedTuple):
 
 def _read_settings(path: Path) -> HttpsSettings:
     """Raises one of _UNREADABLE."""
-    return validated(HttpsSettings(**json.loads(path.read_bytes())))
+    return validated(unpack(HttpsSettings, loads(path.read_bytes())))
 
 
 def saved_domain(directory: str) -> str:
@@ -259,8 +259,8 @@ class HttpsService:
 
     def _save(self, settings: HttpsSettings) -> None:
         self._make_directory()
-        text = json.dumps(asdict(settings), indent=2)
-        replace_whole(self._files, str(self._directory), SETTINGS_NAME, text.encode())
+        content = dumps(pack(settings), indent=2)
+        replace_whole(self._files, str(self._directory), SETTINGS_NAME, content)
 
     async def remove(self) -> None:
         """Close the ports, and delete the settings, certificates and accounts. The folder stays,

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from garage_lite.core.backoff import backoff
+from garage_lite.core.records import stored
 from garage_lite.core.schedule import SET_BACK_MS
 from garage_lite.services.dynamic_dns.protocols import (
     PublicAddresses,
@@ -34,6 +35,10 @@ _PAUSES_MS: Final = {
 """The first and the longest pause after failures."""
 
 
+@stored(
+    "ipv4 ipv6 updated_ms error is_stopped failures failing_since_ms failed_ms pause_ms may_differ",
+    is_checked=True,
+)
 @dataclass(frozen=True, slots=True)
 class DnsRecord:
     ipv4: str = ""

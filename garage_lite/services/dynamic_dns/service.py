@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import asdict, fields
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ports import Clock
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.discovery.reachability import is_public, public_ipv6
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -23,7 +23,6 @@ from garage_lite.services.dynamic_dns.record import DnsRecord
 from garage_lite.services.dynamic_dns.settings import DnsSettings, changed
 
 log = logging.getLogger(__name__)
-T = TypeVar("T", DnsSettings, DnsRecord)
 
 FILE: Final = "settings"
 DAMAGED: Final = "The saved dynamic DNS settings are damaged. Enter them again."
@@ -55,8 +54,8 @@ class DynamicDns:
         """Load the file and start the schedule. Raises StorageFailed."""
         try:
             if (stored := await self._files.read(FILE)) is not None:
-                settings = _restored(DnsSettings, stored["settings"])
-                record = _restored(DnsRecord, {"may_differ": False, **stored["record"]})
+                settings = unpack(DnsSettings, stored["settings"])
+                record = unpack(DnsRecord, {"may_differ": False, **stored["record"]})
                 if "may_differ" not in stored["record"]:  # Version 0.2.0 wrote the file.
                     record = record.upgraded(settings)
                 self.settings, self.record = settings, record
@@ -104,7 +103,7 @@ class DynamicDns:
                 self._scheduler.start()
 
     async def _save(self, settings: DnsSettings, record: DnsRecord) -> None:
-        await self._files.save(FILE, {"settings": asdict(settings), "record": asdict(record)})
+        await self._files.save(FILE, {"settings": pack(settings), "record": pack(record)})
 
     def _announce(self) -> None:
         settings = self.settings
@@ -155,14 +154,6 @@ class DynamicDns:
         if not self._is_saved:
             await self._save(settings, self.record)
             self._is_saved = True
-
-
-def _restored(kind: type[T], stored: Any) -> T:
-    """Return the instance for a stored dict. Raises KeyError or TypeError."""
-    values = {each.name: stored[each.name] for each in fields(kind)}
-    if any(type(values[each.name]) is not type(each.default) for each in fields(kind)):
-        raise TypeError(f"a field of {kind.__name__} has the wrong type")
-    return kind(**values)
 
 
 def _storage_error(error: OSError) -> StorageFailed:

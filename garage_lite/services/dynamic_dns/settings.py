@@ -9,6 +9,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
+from garage_lite.core.records import stored
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.core.wire.discovery.reachability import is_local
@@ -22,6 +23,7 @@ _UPDATE_PATHS: Final = {DUCKDNS: "/update", DYNDNS2: "/nic/update"}
 _NAME: Final = re.compile(r"(?=.{1,253}\Z)([a-z0-9_-]{1,63}\.)+[a-z][a-z0-9-]{1,62}")
 
 
+@stored("protocol name server username secret check_url ipv6", is_checked=True)
 @dataclass(frozen=True, slots=True)
 class DnsSettings:
     protocol: str = ""

@@ -6,15 +6,17 @@ A copy does not resume after a restart, because its disk may be gone. It is repo
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
+from garage_lite.core.records import stored
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.friends.record import Friend, key_pair
 
@@ -59,32 +61,37 @@ def _name(friend: Friend, kind: Kind) -> str:
     return f"{kind}-{key_pair(friend.seed).node.hex()[:16]}"
 
 
-def _restored(saved: Any, kind: Kind) -> Copy:
-    """Raises TypeError, ValueError or KeyError."""
-    error = STOPPED[kind] if saved["isRunning"] else saved["error"]
-    return Copy(
-        total_bytes=int(saved["totalBytes"]),
-        done_bytes=int(saved["doneBytes"]),
-        is_running=False,
-        is_canceled=bool(saved["isCanceled"]),
-        error=None if error is None else str(error),
-    )
+@stored(is_checked=True, key=lambda name: re.sub("_(.)", lambda found: found[1].upper(), name))
+@dataclass(frozen=True, slots=True)
+class CopyReport:
+    saved_ms: int
+    total_bytes: int
+    done_bytes: int
+    is_running: bool
+    is_canceled: bool
+    error: str | None
 
 
 class Copies:
     """The last copy of each kind for each friend. A disk error costs only a report."""
 
     def __init__(self, runner: WorkerRunner, files: JobFiles, clock: Clock) -> None:
-        self._runner, self._files, self._clock = runner, files, clock
+        self._runner, self._store, self._clock = runner, JobStore(CopyReport, files), clock
         self._last: dict[tuple[bytes, Kind], Copy] = {}
 
     async def load(self, friend: Friend) -> None:
         for kind in STOPPED:
             try:
-                saved = await self._files.read(_name(friend, kind))
-                if saved is not None and self._clock.now_ms() - saved["savedMs"] < REPORT_MS:
-                    self._last[friend.seed, kind] = _restored(saved, kind)
-            except (GarageLiteError, OSError, TypeError, ValueError, KeyError) as error:
+                saved = await self._store.read(_name(friend, kind))
+                if saved is not None and self._clock.now_ms() - saved.saved_ms < REPORT_MS:
+                    self._last[friend.seed, kind] = Copy(
+                        total_bytes=saved.total_bytes,
+                        done_bytes=saved.done_bytes,
+                        is_running=False,
+                        is_canceled=saved.is_canceled,
+                        error=STOPPED[kind] if saved.is_running else saved.error,
+                    )
+            except (GarageLiteError, OSError, ValueError) as error:
                 log.error("The report of the %s for %s can't be read: %r", kind, friend.name, error)
 
     def last(self, friend: Friend, kind: Kind) -> Copy | None:
@@ -94,8 +101,8 @@ class Copies:
         self, friend: Friend, kind: Kind, copy: Copy, work: Callable[[], Coroutine[Any, Any, None]]
     ) -> None:
         async def save() -> None:
-            report = copy.as_json() | {"savedMs": self._clock.now_ms()}
-            await self._files.save(_name(friend, kind), report)
+            facts = copy.total_bytes, copy.done_bytes, copy.is_running, copy.is_canceled, copy.error
+            await self._store.save(_name(friend, kind), CopyReport(self._clock.now_ms(), *facts))
 
         async def finish(state: JobState, error: str | None) -> None:
             copy.is_running, copy.is_canceled = False, state is JobState.CANCELED
@@ -108,7 +115,7 @@ class Copies:
         name = f"{kind.title()} of the backup of {friend.name}"
         copy.job = Job(name, work, finish, progress=progress, save=save, delays_restart=True)
         # On a full disk, the last copy's report must not pass for this one's.
-        await self._remove(friend, kind)
+        await self._store.forget(_name(friend, kind))
         await copy.job.checkpoint()
         self._last[friend.seed, kind] = copy
         self._runner.start_job(copy.job)
@@ -129,13 +136,7 @@ class Copies:
             if (copy := self._last.pop((friend.seed, kind), None)) and copy.job:
                 copy.job.interrupt()
                 await copy.job.wait()
-            await self._remove(friend, kind)
-
-    async def _remove(self, friend: Friend, kind: Kind) -> None:
-        try:
-            await self._files.remove(_name(friend, kind))
-        except (GarageLiteError, OSError) as error:
-            log.error("The report of the %s for %s can't be removed: %s", kind, friend.name, error)
+            await self._store.forget(_name(friend, kind))
 
     async def stop(self) -> None:
         for job in [each.job for each in self._last.values() if each.job]:

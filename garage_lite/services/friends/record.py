@@ -6,12 +6,13 @@ import hashlib
 import re
 import unicodedata
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
-from typing import Any, Final
+from dataclasses import dataclass, field
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import plain, unquote
 from garage_lite.core.wire.address import TcpAddress
@@ -89,18 +90,13 @@ def suggested_name(hostname: str) -> str:
 
 
 def encode(friends: Iterable[Friend]) -> bytes | None:
-    records = [asdict(each) for each in friends]
+    records = [pack(each) for each in friends]
     return pack_payload(records) if records else None
 
 
 def decode(value: bytes | None) -> list[Friend]:
     """Raises StorageFailed."""
     try:
-        return [_friend(each) for each in (unpack_payload(value) if value else ())]
-    except (WireDamaged, TypeError, AttributeError) as error:
+        return unpack(list[Friend], unpack_payload(value)) if value else []
+    except (WireDamaged, ValueError) as error:
         raise StorageFailed("the list of friends is damaged") from error
-
-
-def _friend(fields: dict[str, Any]) -> Friend:
-    lists: dict[str, Any] = {name: tuple(v) for name, v in fields.items() if isinstance(v, list)}
-    return Friend(**fields | lists)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import stat
-from dataclasses import asdict
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.engine import retry as retries
@@ -195,7 +195,7 @@ def test_the_report_is_bounded_and_survives_saving():
     assert (len(report.failures), len(report.notes)) == (FAILURES_MAX, NOTES_MAX)
     assert (report.failures[0].key, len(report.failures[0].message)) == ("bad ?", 1024)
     assert report.notes[0].count == 3 * FAILURES_MAX
-    assert Report.unpack(asdict(report)) == report
+    assert unpack(Report, pack(report)) == report
 
 
 async def test_the_time_left_follows_from_the_count_and_the_speed():

@@ -10,6 +10,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.conditions import Observations, conditions
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.limits import GIB, MIB, PART_NUMBER_MAX, TIB
+from garage_lite.core.records import pack, unpack
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.client.providers import PartRules
 from garage_lite.services.transfer.mirror import bandwidth
@@ -35,7 +36,7 @@ def test_schedule():
         one.end_run(Run(HOUR, error="no"), HOUR)
         assert one.next_run_ms(HOUR) == HOUR + pause * MINUTE
     assert one.next_run_ms(MINUTE) == MINUTE, "the clock was set back"
-    assert MirrorRecord.unpack(json.loads(json.dumps(one.pack()))) == one
+    assert unpack(MirrorRecord, json.loads(json.dumps(pack(one)))) == one
     assert record(paused=True).next_run_ms(0) is None
 
 

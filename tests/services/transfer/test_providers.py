@@ -11,6 +11,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.core.limits import GIB, MIB
+from garage_lite.core.records import pack
 from garage_lite.services.backup.backends.s3 import open_s3
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -212,7 +213,7 @@ async def test_a_mirror_keeps_its_session_token_until_it_is_replaced(p):
     assert "have expired" in (await p.run()).error
     await p.mirrors.update("m", {}, {"session_token": ""})
     assert (await p.finished()).error is None
-    assert "session_token" not in p.record.pack()["settings"]["endpoint"]
+    assert "session_token" not in pack(p.record)["settings"]["endpoint"]
     with pytest.raises(InvalidArgument, match="session token"):
         Endpoint(UNKNOWN, "id", "secret", session_token="two\nlines")
 

@@ -181,7 +181,7 @@ async def restarted(bucket):
     await context.workers.runner.stop()
     before = await context.bucket_jobs.get()
     runner = WorkerRunner(context.clock, lambda: True)
-    after = bucket_jobs.BucketJobs(before.services, runner, before._files)
+    after = bucket_jobs.BucketJobs(before.services, runner, before._store.files)
     context.bucket_jobs.loaded = await after.load()
     return await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
 

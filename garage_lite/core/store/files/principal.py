@@ -5,10 +5,13 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from garage_lite.core.records import pack, stored, unpack
+
 if TYPE_CHECKING:
     from garage_lite.core.store.share_links import ShareLink
 
 
+@stored("address")
 class Client(NamedTuple):
     """What a policy's conditions can test about the sender of a request."""
 
@@ -47,10 +50,13 @@ class Principal(NamedTuple):
         """The caller has checked that the link is valid, and its password."""
         return cls(Kind.LINK, client, link=link)
 
+    def pack(self) -> list[Any]:
+        return [self.kind, self.client and pack(self.client), self.id, self.link]
+
     @classmethod
     def unpack(cls, data: Any) -> Principal:
         """Read a principal other than a link from JSON. Raises TypeError or ValueError."""
         kind, client, id_, link = data
         if link is not None:
             raise ValueError("a link is looked up for each request")
-        return cls(Kind(kind), client and Client(*client), id_)
+        return cls(Kind(kind), client and unpack(Client, client), id_)

@@ -1,12 +1,13 @@
-"""What a job on a folder was asked to do and how far it has come, and the stored form of both."""
+"""What a job on a folder was asked to do and how far it has come."""
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.records import stored
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.following import Fate
 from garage_lite.core.store.files.principal import Principal
@@ -53,6 +54,7 @@ class Stop(StrEnum):
     ERROR = "error"
 
 
+@stored("replace skip access deleted", as_array=False)
 class Request(NamedTuple):
     kind: Kind
     principal: Principal
@@ -72,29 +74,8 @@ class Request(NamedTuple):
     def has_targets(self) -> bool:
         return self.kind in (Kind.MOVE, Kind.COPY)
 
-    def pack(self) -> dict[str, Any]:
-        return self._asdict() | {
-            "source": self.source.hex(),
-            "target": self.target.hex(),
-            "chosen": self.chosen.pack(),
-            "deleted": self.deleted and self.deleted.pack(),
-        }
 
-    @classmethod
-    def unpack(cls, data: Any) -> Request:
-        return cls(
-            Kind(data["kind"]),
-            Principal.unpack(data["principal"]),
-            BucketId(bytes.fromhex(data["source"])),
-            BucketId(bytes.fromhex(data["target"])),
-            Selection.unpack(data["chosen"]),
-            data["replace"],
-            data["skip"],
-            data["access"] and Fate(data["access"]),
-            data["deleted"] and BinSelection.unpack(data["deleted"]),
-        )
-
-
+@stored("item after")
 class Position(NamedTuple):
     """The selection's items before `item` are done, and its keys up to `after`."""
 
@@ -117,6 +98,7 @@ class Cost(NamedTuple):
     without_history: int = 0
 
 
+@stored("problems")
 @dataclass(slots=True)
 class Tally:
     """What the check has found, or what the job has done."""
@@ -142,11 +124,8 @@ class Tally:
         if is_chosen or (count <= EXAMPLES_MAX and problem not in self.problems):
             self.problems.append(problem)
 
-    @classmethod
-    def unpack(cls, data: Any) -> Tally:
-        return cls(**data | {"problems": [Problem(*each) for each in data["problems"]]})
 
-
+@stored("state position total done")
 @dataclass(slots=True)
 class Record:
     id: str
@@ -213,22 +192,3 @@ class Record:
     def report(self) -> Tally:
         """The tally whose problems are reported."""
         return self.total if self.stop is Stop.OBSTACLES else self.done
-
-    def pack(self) -> dict[str, Any]:
-        return {each.name: getattr(self, each.name) for each in fields(self)} | {
-            "request": self.request.pack(),
-            "position": [self.position.item, self.position.after.hex()],
-            "total": asdict(self.total),
-            "done": asdict(self.done),
-        }
-
-    @classmethod
-    def unpack(cls, data: Any) -> Record:
-        """Raises TypeError, ValueError, LookupError, AttributeError or InvalidArgument."""
-        self = cls(**data | {"request": Request.unpack(data["request"])})
-        self.state, self.phase = JobState(self.state), Phase(self.phase)
-        self.stop = None if self.stop is None else Stop(self.stop)
-        self.cost = Cost(*self.cost)
-        self.position = Position(int(data["position"][0]), bytes.fromhex(data["position"][1]))
-        self.total, self.done = Tally.unpack(data["total"]), Tally.unpack(data["done"])
-        return self

@@ -14,10 +14,11 @@ import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import InvalidArgument, OperationAborted, TooBusy, Unavailable
+from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.places import Places
@@ -25,7 +26,7 @@ from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.core.workers.folders.tasks import FolderServices
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 
 log = logging.getLogger(__name__)
@@ -60,10 +61,8 @@ class FolderJobs:
         on_end: Callable[[Record], None],
     ) -> None:
         self.services, self._runner, self._on_end = services, runner, on_end
-        self._active_files, self._ended_files = active, ended
-        self._records: dict[str, Record] = {}
+        self._store = JobStore(Record, active, ended)
         self._runs: dict[str, Run] = {}
-        self._saved: dict[str, object] = {}
         self._steps = asyncio.Semaphore(STEPS_MAX)
         self._turns: dict[str, asyncio.Lock] = {}
         self._claims = Claims(services)
@@ -71,28 +70,19 @@ class FolderJobs:
 
     async def load(self) -> FolderJobs:
         """Read the records, and resume the jobs that have not ended. Raises OSError."""
-        ended, active = await self._ended_files.load(), await self._active_files.load()
-        records: list[Record] = []
-        for name, document in (active | ended).items():
-            try:
-                records.append(Record.unpack(document))
-            except (TypeError, ValueError, LookupError, AttributeError, InvalidArgument):
-                log.error("The record of the folder job %s is damaged and is dropped", name)
-                await self._remove(name, self._ended_files)
-                await self._remove(name, self._active_files)
-        for name in active.keys() & ended.keys():
-            await self._remove(name, self._active_files)
-        for record in sorted(records, key=lambda each: each.created_clock):
-            self._records[record.id] = record
-            if record.is_active:
-                record.was_interrupted = True
-                self._claims.add(record)
-                self._launch(record)
+        await self._store.load(lambda record: record.created_clock)
+        for name in self._store.damaged:
+            log.error("The record of the folder job %s is damaged and is dropped", name)
+        await self._store.clean(with_damaged=True)
+        for record in self._store.running():
+            record.was_interrupted = True
+            self._claims.add(record)
+            self._launch(record)
         return self
 
     def records(self, owner: str | None = None) -> list[Record]:
         """Return the active and the ended jobs of one person or of all, oldest first."""
-        return [each for each in self._records.values() if owner in (None, each.owner)]
+        return [each for each in self._store.records.values() if owner in (None, each.owner)]
 
     def run_of(self, record: Record) -> Run | None:
         return self._runs.get(record.id)
@@ -129,7 +119,7 @@ class FolderJobs:
         if (hindrance := self.hindrance(record.request)) is not None:
             raise hindrance
         await self._claim(record)
-        self._records[record.id] = record
+        self._store.add(record.id, record)
         await self._launch(record).job.checkpoint()
 
     async def _claim(self, record: Record) -> None:
@@ -173,9 +163,8 @@ class FolderJobs:
 
     async def dismiss(self, record: Record) -> None:
         """Forget an ended job."""
-        if not record.is_active and record.id in self._records:
-            del self._records[record.id]
-            await self._remove(record.id, self._ended_files)
+        if not record.is_active and record.id in self._store.records:
+            await self._store.forget(record.id)
 
     def _launch(self, record: Record) -> Run:
         record.launched_us = self.services.storage.clock.monotonic_us()
@@ -202,11 +191,7 @@ class FolderJobs:
         """A job that waits writes nothing, so that the disk can sleep."""
         place = record.phase, record.passes, record.position
         mark = (place, record.stop, record.done.keys, bool(record.behind_ms))
-        if record.id in self._saved and self._saved[record.id] in (mark, None):
-            return
-        await self._active_files.save(record.id, record.pack())
-        if record.is_active and self._saved.get(record.id, mark) is not None:
-            self._saved[record.id] = mark
+        await self._store.save(record.id, record, mark)
 
     async def _finish(self, run: Run, state: JobState, error: str | None) -> None:
         record = run.record
@@ -218,31 +203,21 @@ class FolderJobs:
             done, total = record.done, record.total
             done.files, done.size = max(done.files, total.files), max(done.size, total.size)
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
-        record.fates, record.unmerged, self._saved[record.id] = {}, [], None
+        record.fates, record.unmerged = {}, []
         try:
-            await self._ended_files.save(record.id, record.pack() | {"state": state})
+            await self._store.finish(record.id, replace(record, state=state))
         finally:
-            # Even without its report, the job must not run again.
-            await self._remove(record.id, self._active_files)
             await self._claims.withdraw(record)
             record.state = state
-            del self._runs[record.id], self._saved[record.id]
+            del self._runs[record.id]
             if all(each.record.owner != record.owner for each in self._runs.values()):
                 self._turns.pop(record.owner, None)
             self._on_end(record)
-            while (oldest := self._displaced()) is not None:
-                await self.dismiss(oldest)
+            self._store.make_room(REPORTS_MAX + len(self._runs), _displaced)
+            await self._store.clean()
 
-    def _displaced(self) -> Record | None:
-        """Return the oldest report of the person who has most, if there are too many."""
-        ended = [each for each in self._records.values() if not each.is_active]
-        if len(ended) <= REPORTS_MAX:
-            return None
-        owner = Counter(each.owner for each in ended).most_common(1)[0][0]
-        return next(each for each in ended if each.owner == owner)
 
-    async def _remove(self, name: str, files: JobFiles) -> None:
-        try:
-            await files.remove(name)
-        except OSError as error:
-            log.error("The record of the folder job %s can't be removed: %s", name, error)
+def _displaced(ended: list[Record]) -> Record:
+    """Return the oldest report of the person who has most."""
+    owner = Counter(each.owner for each in ended).most_common(1)[0][0]
+    return next(each for each in ended if each.owner == owner)

@@ -1,7 +1,7 @@
 """One run of a long job: its cancellation, its checkpoints and its outcome.
 
 Unlike a worker, a job is one coroutine, and an error ends it. `WorkerRunner.start_job` runs it. The
-job's owner keeps the record of it, because releases have fixed the formats of those records.
+job's owner keeps the record of it in a `JobStore`.
 """
 
 from __future__ import annotations

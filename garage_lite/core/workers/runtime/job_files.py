@@ -1,4 +1,4 @@
-"""Saves the state of jobs, one JSON file for each.
+"""Loads, saves and forgets the records of jobs, one JSON file for each.
 
 A file may contain credentials. It has mode 0600 and is replaced atomically.
 """
@@ -7,25 +7,39 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import json
+import hashlib
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.monitored_files import run_on_disk
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads, pack, unpack
+from garage_lite.core.workers.runtime.job import JobState
 
 log = logging.getLogger(__name__)
 
 _FILE_BYTES_MAX: Final = 8 * 1024 * 1024
 _SUFFIX: Final = ".json"
+_ENDED: Final = object()
+"""The mark of a job whose outcome is recorded, so that no late checkpoint may follow."""
+
+
+class _HasState(Protocol):
+    @property
+    def state(self) -> JobState: ...
+
+
+R = TypeVar("R")
+S = TypeVar("S", bound=_HasState)
 
 
 class JobFiles:
-    """The jobs in one directory. Changes take effect in the order of the calls. All methods raise
+    """The files in one directory. Changes take effect in the order of the calls. All methods raise
     OSError."""
 
     def __init__(self, files: Files, directory: str, marker: str | None = None) -> None:
@@ -48,7 +62,7 @@ class JobFiles:
 
     async def save(self, name: str, document: Any) -> None:
         """Replace a job's file. It is durable on return."""
-        content = json.dumps(document).encode()
+        content = dumps(document)
         await self._change(lambda: self._write(name + _SUFFIX, content))
 
     async def remove(self, name: str) -> None:
@@ -84,7 +98,7 @@ class JobFiles:
 
     def _read(self, name: str) -> Any:
         content = read_whole(self._files, f"{self._directory}/{name}", _FILE_BYTES_MAX)
-        return None if content is None else json.loads(content)
+        return None if content is None else loads(content)
 
     def _write(self, name: str, content: bytes) -> None:
         if self._marker is not None and not self._files.exists(self._marker):
@@ -97,3 +111,106 @@ class JobFiles:
         if self._files.exists(path := f"{self._directory}/{name}"):
             self._files.remove(path)
             self._files.sync_directory(self._directory)
+
+
+class JobStore(Generic[R]):
+    """The records of one kind of job, by name. Methods raise OSError unless they say otherwise."""
+
+    def __init__(self, kind: type[R], files: JobFiles, ended: JobFiles | None = None) -> None:
+        """With `ended`, outcomes are kept apart, so that `files` shows whether there is work."""
+        self.files, self._kind, self._ended = files, kind, ended
+        self.records: dict[str, R] = {}
+        """Oldest first."""
+        self.damaged: dict[str, ValueError] = {}
+        """The files that `load` could not understand, and why."""
+        self._marks: dict[str, object] = {}
+        """What `save` last wrote, for each name that may have a file."""
+        self._displaced: list[str] = []
+
+    async def load(self, started: Callable[[R], int]) -> None:
+        """Read all records, and order them by `started`."""
+        ended = {} if self._ended is None else await self._ended.load()
+        active, found = await self.files.load(), {}
+        for name, document in (active | ended).items():
+            self._marks[name] = None
+            try:
+                found[name] = unpack(self._kind, document)
+            except ValueError as error:
+                self.damaged[name] = error
+        for name in active.keys() & ended.keys():
+            await _discard(self.files, name)
+        self.records = dict(sorted(found.items(), key=lambda item: started(item[1])))
+
+    async def read(self, name: str) -> R | None:
+        """Return one record without listing it. Raises ValueError if it is damaged."""
+        document = await self.files.read(name)
+        return None if document is None else unpack(self._kind, document)
+
+    def running(self: JobStore[S]) -> list[S]:
+        """Return the jobs that have not ended. After `load`, these are the ones to resume."""
+        return [each for each in self.records.values() if each.state is JobState.RUNNING]
+
+    def add(self, name: str, record: R) -> None:
+        """List a record as the newest."""
+        self.records.pop(name, None)
+        self.records[name] = record
+
+    async def save(self, name: str, record: R, mark: object = None) -> None:
+        """Make a record durable. Write nothing if it is unchanged, so that the disk can sleep.
+
+        A record with the same `mark` as in the last call counts as unchanged.
+        """
+        document = pack(record)
+        mark = mark or hashlib.blake2b(dumps(document), digest_size=16).digest()
+        if self._marks.get(name) not in (mark, _ENDED):
+            writing = self._marks[name] = object()
+            await self.files.save(name, document)
+            if self._marks.get(name) is writing:
+                self._marks[name] = mark
+
+    async def finish(self, name: str, record: R) -> None:
+        """Save an outcome. Even if that fails, the next start does not find the job running."""
+        self._marks[name], is_replaced = _ENDED, False
+        try:
+            await (self._ended or self.files).save(name, pack(record))
+            is_replaced = self._ended is None
+        finally:
+            if not is_replaced:
+                await _discard(self.files, name)
+
+    async def remove(self, name: str) -> None:
+        """Delete a record. If that fails, it stays listed."""
+        self._marks.pop(name, None)
+        await self.files.remove(name)
+        self.records.pop(name, None)
+        self.damaged.pop(name, None)
+
+    async def forget(self, name: str) -> None:
+        """Like `remove`, but an error is only logged. The next start then finds the file again."""
+        for known in (self.records, self.damaged, self._marks):
+            known.pop(name, None)
+        for files in filter(None, (self._ended, self.files)):
+            await _discard(files, name)
+
+    def make_room(
+        self: JobStore[S], most: int, choose: Callable[[list[S]], S] = lambda ended: ended[0]
+    ) -> None:
+        """Drop ended jobs until `most` records are left. `clean` removes their files."""
+        while len(self.records) > most:
+            ended = {n: e for n, e in self.records.items() if e.state is not JobState.RUNNING}
+            chosen = choose([*ended.values()])
+            del self.records[name := next(n for n, each in ended.items() if each is chosen)]
+            self._displaced += [name] if name in self._marks else []
+
+    async def clean(self, *, with_damaged: bool = False) -> None:
+        """Forget the files of the records that `make_room` has dropped."""
+        self._displaced += self.damaged if with_damaged else ()
+        while self._displaced:
+            await self.forget(self._displaced.pop())
+
+
+async def _discard(files: JobFiles, name: str) -> None:
+    try:
+        await files.remove(name)
+    except (GarageLiteError, OSError) as error:
+        log.error("The record of the job %s can't be removed: %s", name, error)

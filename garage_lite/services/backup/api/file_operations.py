@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
-from garage_lite.core.workers.bucket_jobs import POSITION, BucketReport
+from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.services.backup.api.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.caches import with_sound_cache
@@ -57,10 +57,9 @@ async def continue_restores(context: AdminContext) -> None:
 
         try:
             jobs.start(NodeFileRestore.continuing(backups, jobs.services, report))
-        except (GarageLiteError, TypeError, LookupError, ValueError) as error:
+        except (GarageLiteError, ValueError) as error:
             log.error("The restore %s can't be continued: %s", report.id, error)
-        if report.can_continue:  # Another job has its place.
-            del report.request[POSITION]
+        report.can_continue = False  # Another job may have its place.
 
 
 def _generation_fields(
@@ -193,7 +192,7 @@ async def cancel_restore(
 async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRestore:
     status = job_json(report)
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
-    position = job.saved_position() if job else report.request.get(POSITION, {})
+    position = (job.current_report() if job else report).position
     address = report.request["destination"]
     if report.can_continue and context.services.require(BACKUPS).record.find(address):
         status["state"], status["error"] = "running", None  # The node is starting.

@@ -7,12 +7,13 @@ blob, or gets one back that was absent, so the daily check rarely has to ask.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgpack
 from blake3 import blake3
 
+from garage_lite.core.records import pack, stored, unpack
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation, Root
 
@@ -22,6 +23,7 @@ _NAME: Final = "verdicts 1"
 _ASKED: Final = "losses when a check was requested"
 
 
+@stored(as_array=True)
 @dataclass(slots=True)
 class Damage:
     """What is damaged or missing in a backup."""
@@ -75,7 +77,7 @@ async def load_verdicts(blobs: Blobs, losses: int) -> Verdicts:
     """Return those that are still true, if the index has counted this many losses."""
     if (data := await blobs.cache.get(_NAME)) is not None:
         counted, stored, kept_packs = msgpack.unpackb(data)
-        generations = {key: Damage(*fields) for key, fields in stored}
+        generations = {key: unpack(Damage, fields) for key, fields in stored}
         absent = [blob for each in generations.values() for blob in each.absent]
         if await blobs.scratch.run(any, map(blobs.has, absent)):
             return Verdicts(losses, is_blob_back=True)
@@ -86,7 +88,7 @@ async def load_verdicts(blobs: Blobs, losses: int) -> Verdicts:
 
 async def save_verdicts(blobs: Blobs, root: Root, verdicts: Verdicts) -> None:
     known = verdicts.generations
-    stored = [(key, astuple(known[key])) for key in map(key_of, root.generations) if key in known]
+    stored = [(key, pack(known[key])) for key in map(key_of, root.generations) if key in known]
     await blobs.cache.put(_NAME, msgpack.packb([verdicts.losses, stored, verdicts.kept_packs]))
 
 

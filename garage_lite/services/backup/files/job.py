@@ -17,9 +17,10 @@ from garage_lite.core.errors import ClusterKeyUnavailable, DiskFull, Unavailable
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BucketId
 from garage_lite.core.ports import OpenMode
+from garage_lite.core.records import unpack
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.normalize import printable
-from garage_lite.core.workers.bucket_jobs import POSITION, BucketReport, JobServices
+from garage_lite.core.workers.bucket_jobs import BucketReport, JobServices
 from garage_lite.services.backup.backends.waiting import FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS
 from garage_lite.services.backup.files.restore import FileRequest, FileRestoreJob, Position
 from garage_lite.services.backup.location import NoBackup, Waiting
@@ -49,10 +50,10 @@ class NodeFileRestore(FileRestoreJob):
     def continuing(
         cls, backups: BackupService, services: JobServices, report: BucketReport
     ) -> NodeFileRestore:
-        """Raises TypeError, LookupError or ValueError if the report is not valid."""
-        request = FileRequest(*(report.request[name] for name in FileRequest._fields))
+        """Raises ValueError if the report is not valid."""
+        request = unpack(FileRequest, report.request)
         self = cls(backups, services, BucketId(bytes.fromhex(report.bucket_id)), request)
-        self.position = Position(**report.request[POSITION])
+        self.position = unpack(Position, report.position)
         self.take_over(report)
         return self
 

@@ -12,9 +12,9 @@ import logging
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import (
     CallerError,
@@ -29,6 +29,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model import tags
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
+from garage_lite.core.records import pack, stored
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
@@ -61,6 +62,7 @@ _SSE_C: Final = (
 )
 
 
+@stored(as_array=False)
 class FileRequest(NamedTuple):
     destination: str
     to_ms: int | None
@@ -132,9 +134,9 @@ class FileRestoreJob(BucketJob):
         request: FileRequest,
         open_backup: Callable[[], AbstractAsyncContextManager[Repository]],
     ) -> None:
-        super().__init__(services, target, request._asdict(), preview=False)
+        super().__init__(services, target, pack(request), preview=False)
         self.request, self._open_backup = request, open_backup
-        self.position = Position()
+        self.position: Position = Position()
         self.on_progress: Callable[[Progress], None] = lambda _: None
         self._reading: dict[bytes, int] = {}
         self.skipped: list[str] = []
@@ -147,9 +149,6 @@ class FileRestoreJob(BucketJob):
 
     def summary(self) -> str:
         return f"{self._tally('restored').count} restored, {self._tally('kept').count} kept"
-
-    def saved_position(self) -> dict[str, Any]:
-        return asdict(self.position)
 
     @property
     def amounts(self) -> Progress:

@@ -6,6 +6,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from garage_lite.core.records import stored
+
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import TransferCounts
 
@@ -70,6 +72,7 @@ class KeyMessage:
     count: int = 1
 
 
+@stored("buckets failures notes transferred_bytes", transient="retrying")
 @dataclass(slots=True)
 class Report:
     buckets: dict[str, Counts] = field(default_factory=dict)
@@ -126,17 +129,6 @@ class Report:
             values = [getattr(counts, name) for counts in self.buckets.values()]
             summed[name] = None if None in values else sum(values)
         return Counts(**summed)
-
-    @classmethod
-    def unpack(cls, data: dict[str, Any]) -> Report:
-        """Raises LookupError, TypeError or AttributeError if `data` is not from `asdict`."""
-        return cls(
-            {name: Counts(**counts) for name, counts in data["buckets"].items()},
-            [KeyMessage(**each) for each in data["failures"]],
-            [KeyMessage(**each) for each in data["notes"]],
-            data["transferred_bytes"],
-            retryable=list(data.get("retryable", ())),
-        )
 
 
 def _text(text: str) -> str:

@@ -1,10 +1,11 @@
-"""The settings and the saved state of an import. A record contains no credentials. Pure."""
+"""The settings and the saved state of an import. Its credentials are kept apart. Pure."""
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
-from typing import Any, Final
+from dataclasses import dataclass, field
+from typing import Final
 
+from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.report import Report
 from garage_lite.services.transfer.takeover.notes import Kind
@@ -42,6 +43,14 @@ class SourceAccess:
     session_token: str = field(default="", repr=False)
 
 
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    id: str
+    """That of the running import."""
+    access: SourceAccess
+
+
+@stored("state")
 @dataclass(slots=True)
 class BucketRecord:
     name: str
@@ -51,6 +60,7 @@ class BucketRecord:
     """The kind and the message of each note about the bucket's settings."""
 
 
+@stored("state report format")
 @dataclass(slots=True)
 class ImportRecord:
     id: str
@@ -68,6 +78,11 @@ class ImportRecord:
     report: Report = field(default_factory=Report)
     key_notes: list[tuple[str, str]] = field(default_factory=list)
     """Like `BucketRecord.notes`, about Garage's access keys."""
+    format: int = _FORMAT
+
+    def __post_init__(self) -> None:
+        if self.format != _FORMAT:
+            raise ValueError("it has a newer format")
 
     def set_notes(self, bucket: BucketRecord, notes: list[tuple[str, str]]) -> None:
         """Replace a bucket's notes. If the report is full, keep only whether it is public."""
@@ -106,24 +121,3 @@ class ImportRecord:
     def is_retryable(self) -> bool:
         """Whether the same import may copy more although the owner changes nothing."""
         return self.state is JobState.CANCELED or bool(self.report.retryable)
-
-    def pack(self) -> dict[str, Any]:
-        return {"format": _FORMAT, **asdict(self)}
-
-    @classmethod
-    def unpack(cls, data: Any) -> ImportRecord:
-        """Raises ValueError if `data` is not from `pack`."""
-        try:
-            fields = dict(data)
-            if fields.pop("format") != _FORMAT:
-                raise ValueError("it has a newer format")
-            fields["options"] = ImportOptions(**fields["options"])
-            fields["buckets"] = [
-                BucketRecord(**(each | {"state": JobState(each["state"])}))
-                for each in fields["buckets"]
-            ]
-            fields["state"] = JobState(fields["state"])
-            fields["report"] = Report.unpack(fields["report"])
-            return cls(**fields)
-        except (LookupError, TypeError, AttributeError) as error:
-            raise ValueError(f"it has unexpected fields: {error}") from error

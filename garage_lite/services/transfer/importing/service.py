@@ -10,13 +10,13 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
-from typing import Any, Final
+from copy import deepcopy
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument, NodeStopping, NotAllowedHere, StorageFailed
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.services.transfer.engine.interfaces import TransferError
 from garage_lite.services.transfer.engine.report import Counts, Estimate, Report
 from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
@@ -25,6 +25,7 @@ from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
     BucketRecord,
+    Credentials,
     ImportOptions,
     ImportRecord,
     SourceAccess,
@@ -46,13 +47,12 @@ def _file_errors() -> Iterator[None]:
 class Imports:
     def __init__(self, context: ImportContext) -> None:
         self._context = context
-        self._files = JobFiles(context.files, context.directory)
+        files = JobFiles(context.files, context.directory)
+        self._store, self._credentials = JobStore(ImportRecord, files), JobStore(Credentials, files)
         self._changing = asyncio.Lock()
         self._job: Job | None = None
         self._outage: SourceOutage | None = None
         self._is_stopped = False
-        self.records: list[ImportRecord] = []
-        """Newest first."""
         self.estimate = Estimate()
         """That of the running import."""
 
@@ -61,33 +61,33 @@ class Imports:
         """Read the saved imports and resume the interrupted one. Raises StorageFailed."""
         self = cls(context)
         with _file_errors():
-            documents = await self._files.load()
-            credentials = documents.pop(CREDENTIALS, None)
-            for name, document in documents.items():
-                try:
-                    if document is not None:
-                        self.records.append(ImportRecord.unpack(document))
-                except ValueError as error:
+            await self._store.load(lambda record: record.started_ms)
+            for name, error in self._store.damaged.items():
+                if name != CREDENTIALS:
                     log.error("The saved import %s is ignored, because %s", name, error)
-            self.records.sort(
-                key=lambda each: (each.state is not JobState.RUNNING, -each.started_ms)
-            )
+            saved = None
+            with contextlib.suppress(ValueError):  # Damaged credentials count as not saved.
+                saved = await self._credentials.read(CREDENTIALS)
             resumed = None
-            for record in self.records:
-                if record.state is not JobState.RUNNING:
-                    continue
-                if access := _saved_access(credentials, record.id):
-                    resumed = record, access
+            for record in self._store.running():
+                self._store.add(record.id, record)
+                if saved is not None and saved.id == record.id:
+                    resumed = record, saved.access
                 else:
                     error_text = "The node stopped, and the source's credentials were not saved."
                     record.end(JobState.FAILED, context.storage.clock.now_ms(), error_text)
-                    await self._save(record)
+                    await self._store.save(record.id, record)
             if resumed is None:
-                await self._files.remove(CREDENTIALS)
+                await self._credentials.remove(CREDENTIALS)
             else:
                 log.info("Resuming the import from %s", resumed[0].url)
                 self._launch(*resumed, is_resumed=True)
         return self
+
+    @property
+    def records(self) -> list[ImportRecord]:
+        """Newest first."""
+        return list(reversed(self._store.records.values()))
 
     def find(self, import_id: str) -> ImportRecord:
         for record in self.records:
@@ -131,20 +131,18 @@ class Imports:
         async with self._changing:
             if self._is_stopped:
                 raise NodeStopping
-            if self.records and (running := self.records[0]).state is JobState.RUNNING:
+            for running in self._store.running():
                 if running.has_settings_of(record):
                     return running
                 raise NotAllowedHere(
                     f"This node is already importing from {running.url}. Wait for that import to"
                     " end, or cancel it."
                 )
+            self._store.make_room(RECORDS_MAX - 1)
+            await self._store.clean()
             with _file_errors():
-                while len(self.records) >= RECORDS_MAX:
-                    await self._files.remove(self.records.pop().id)
-                await self._save(record)
-                given = {name: value for name, value in asdict(access).items() if value}
-                await self._files.save(CREDENTIALS, {"id": record.id, "access": given})
-            self.records.insert(0, record)
+                await self._store.save(record.id, record)
+                await self._credentials.save(CREDENTIALS, Credentials(record.id, access))
             log.info(
                 "Importing %s from %s", format_count(len(record.buckets), "bucket"), record.url
             )
@@ -155,15 +153,11 @@ class Imports:
         estimate, clock = Estimate(), self._context.storage.clock
         work = ImportJob(self._context, record, access, is_resumed=is_resumed)
         self._outage = work.outage
-        is_wait_saved = False
+        self._store.add(record.id, record)
 
         async def save() -> None:
             """A wait may take weeks, and changes nothing that a restart needs."""
-            nonlocal is_wait_saved
-            is_waiting = work.outage.current() is not None
-            if not (is_waiting and is_wait_saved):
-                await self._save(record)
-            is_wait_saved = is_waiting
+            await self._store.save(record.id, record, work.outage.current() and "waiting")
 
         job = Job(
             f"Import {record.id}",
@@ -180,7 +174,7 @@ class Imports:
     async def _finish(self, state: JobState, message: str | None) -> None:
         async with self._changing:
             # Users see the final state only when the credentials are gone.
-            ended = ImportRecord.unpack(self.records[0].pack())
+            ended = deepcopy(self.records[0])
             ended.end(state, self._context.storage.clock.now_ms(), message)
             counts = ended.report.sum()
             missing = counts.failed + counts.conflicts
@@ -190,16 +184,10 @@ class Imports:
                 *(ended.url, state, counts.copied, counts.unchanged, missing, message or ""),
             )
             try:
-                await self._save(ended)
+                await self._store.save(ended.id, ended)
             finally:
-                try:
-                    await self._files.remove(CREDENTIALS)
-                except OSError as error:
-                    log.error("The source's credentials could not be removed: %s", error)
-                self.records[0] = ended
-
-    async def _save(self, record: ImportRecord) -> None:
-        await self._files.save(record.id, record.pack())
+                await self._credentials.forget(CREDENTIALS)
+                self._store.add(ended.id, ended)
 
     async def cancel(self, import_id: str) -> ImportRecord:
         """Stop an import and return its final record. What it has copied stays."""
@@ -215,10 +203,3 @@ class Imports:
         if self._job is not None:
             self._job.interrupt()
             await self._job.wait()
-
-
-def _saved_access(credentials: Any, import_id: str) -> SourceAccess | None:
-    try:
-        return SourceAccess(**credentials["access"]) if credentials["id"] == import_id else None
-    except (LookupError, TypeError):
-        return None

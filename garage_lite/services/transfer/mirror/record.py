@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import asdict, dataclass, field
-from typing import Any, Final
+from dataclasses import dataclass, field
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.records import stored
 from garage_lite.core.schedule import Schedule
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.engine.report import Report
@@ -67,6 +68,7 @@ class Settings:
         return same and longer.startswith(shorter)
 
 
+@stored("report")
 @dataclass(slots=True)
 class Run:
     started_ms: int
@@ -75,6 +77,7 @@ class Run:
     report: Report = field(default_factory=Report)
 
 
+@stored("last_run")
 @dataclass(slots=True)
 class MirrorRecord:
     settings: Settings
@@ -128,17 +131,3 @@ class MirrorRecord:
             self.good_ms, self.failed_runs = run.started_ms, 0
         else:
             self.failed_runs += 1
-
-    def pack(self) -> dict[str, Any]:
-        data = asdict(self)
-        if not self.settings.endpoint.session_token:  # An older release refuses unknown fields.
-            del data["settings"]["endpoint"]["session_token"]
-        return data
-
-    @classmethod
-    def unpack(cls, data: dict[str, Any]) -> MirrorRecord:
-        """Raises LookupError, TypeError, AttributeError or InvalidArgument for other data."""
-        settings, run = data["settings"], data["last_run"]
-        settings = Settings(**settings | {"endpoint": Endpoint(**settings["endpoint"])})
-        run = run and Run(**run | {"report": Report.unpack(run["report"])})
-        return cls(**data | {"settings": settings, "last_run": run})

@@ -17,7 +17,7 @@ from garage_lite.core.ports import Files
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.workers.runtime.job import Job, JobState
-from garage_lite.core.workers.runtime.job_files import JobFiles
+from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.transfer.client.backoff import Backoff, asked_pause_s
@@ -94,30 +94,28 @@ class Mirrors:
     def __init__(self, services: MirrorServices) -> None:
         self._services = services
         self._clock = services.storage.clock
-        self._files = JobFiles(services.files, services.directory)
+        self._store = JobStore(MirrorRecord, JobFiles(services.files, services.directory))
         self._changing = asyncio.Lock()
         self._slots = asyncio.Semaphore(RUNS_MAX)
         self.by_name: dict[str, Mirror] = {}
-        self.damaged: set[str] = set()
+        self.damaged = self._store.damaged
         """The mirrors whose files cannot be understood."""
 
     async def start(self) -> Mirrors:
         try:
-            documents = await self._files.load()
+            await self._store.load(lambda record: record.since_ms)
         except OSError as error:
             directory = self._services.directory
             raise StorageFailed(f"{directory} cannot be read: {error.strerror}.") from error
-        for name, document in documents.items():
-            try:
-                self._launch(name, MirrorRecord.unpack(document))
-            except (LookupError, TypeError, AttributeError, InvalidArgument):
-                log.error("Mirror %s cannot run. %s", name, _DAMAGED)
-                self.damaged.add(name)
+        for name in self.damaged:
+            log.error("Mirror %s cannot run. %s", name, _DAMAGED)
+        for name, record in self._store.records.items():
+            self._launch(name, record)
         return self
 
     async def stop(self) -> None:
         await asyncio.gather(*(mirror.stop() for mirror in self.by_name.values()))
-        await self._files.flush()
+        await self._store.files.flush()
 
     def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]:
         """Return each mirror's last success in seconds since 1970, its lag and its failed runs."""
@@ -214,14 +212,13 @@ class Mirrors:
                 if mirror is not None:
                     await mirror.stop()
                     await self._abort_uploads(mirror.record)
-                await self._files.remove(name)
+                await self._store.remove(name)
             except BaseException as error:
                 if mirror is not None:
                     mirror.scheduler.start()
                 if isinstance(error, OSError):
                     raise StorageFailed(f"Removing the mirror failed: {error.strerror}.") from error
                 raise
-            self.damaged.discard(name)
             return sorted(self.by_name.pop(name).record.uploads) if mirror else []
 
     async def _abort_uploads(self, record: MirrorRecord) -> None:
@@ -253,7 +250,7 @@ class Mirrors:
 
     async def _save(self, record: MirrorRecord) -> None:
         try:
-            await self._files.save(record.settings.name, record.pack())
+            await self._store.save(record.settings.name, record)
         except OSError as error:
             raise StorageFailed(f"Saving the mirror's state failed: {error.strerror}.") from error
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from garage_lite.core.records import unpack
 from garage_lite.core.store.purge_plan import PurgeScope
 from garage_lite.core.store.restore_plan import RestorePoint
 from garage_lite.core.workers.bucket_jobs import BucketReport, KeyTally
@@ -165,7 +166,7 @@ def _purge_json(context: AdminContext, job: BucketReport) -> BucketPurge:
         name = None if key is None else key.name.value
         return {"accessKeyId": writer, "name": name, "writes": tally.count, "bytes": tally.size}
 
-    after_ms, before_ms, writer = PurgeScope(**job.request)
+    after_ms, before_ms, writer = unpack(PurgeScope, job.request)
     by_count = sorted(job.writers.items(), key=lambda item: -item[1].count)
     return {
         "id": job.id,

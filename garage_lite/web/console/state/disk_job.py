@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from garage_lite.core.text.coded import CodedText
+from garage_lite.core.records import pack, stored, unpack
+from garage_lite.core.text.coded import code_json, restored
 from garage_lite.core.workers.runtime.job import JobState
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.disks import DiskJob as Report
+else:
+    Report = Any  # The annotations of a stored record are evaluated.
 
 LOSS_NOTE_NAME: Final = "garage-lite-incomplete-copy"
 """The file in which the command line keeps `DiskJob.lost`, beside metadata that it has copied."""
@@ -57,6 +60,7 @@ class DiskStep(StrEnum):
     RELEASE = "release"
 
 
+@stored("state", transient="failure_code needs_consent")
 @dataclass(slots=True)
 class DiskJob:
     plan: DiskPlan
@@ -107,21 +111,20 @@ class DiskJob:
         """Once the owner has closed the report of a finished job, the old disk counts as gone."""
         return self.rollback is not None and not (self.is_seen and self.state is JobState.FINISHED)
 
-    def pack(self) -> dict[str, Any]:
-        """Return the job as JSON, with what translates its failure."""
-        code = self.failure.as_json() if isinstance(self.failure, CodedText) else None
+    def as_json(self) -> dict[str, Any]:
+        """Return the job for the console, with what translates its failure."""
+        code = code_json(self.failure)
         return asdict(self) | {"failure_code": code, "needs_consent": self.needs_consent}
 
+    def pack(self) -> dict[str, Any]:
+        """Return the stored form. Version 0.3.0 reads the code of the failure from this key."""
+        return {**pack(self), "failure_code": code_json(self.failure)}
+
     @classmethod
-    def unpack(cls, stored: dict[str, Any]) -> DiskJob:
-        """Raises KeyError, TypeError or ValueError."""
-        job = cls(**{each.name: stored[each.name] for each in fields(cls) if each.name in stored})
-        job.plan = DiskPlan(**stored["plan"])
-        job.rollback = Rollback(**stored["rollback"]) if job.rollback else None
-        job.step, job.state = DiskStep(job.step), JobState(job.state)
-        if code := stored.get("failure_code"):
-            job.failure = text = CodedText(job.failure)
-            text.code, text.values = code["messageCode"], code["values"]
+    def from_stored(cls, document: Any) -> DiskJob:
+        """Raises ValueError."""
+        job = unpack(cls, document)
+        job.failure = restored(job.failure, document.get("failure_code"))
         return job
 
 

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.health.disks import DiskState
+from garage_lite.core.records import stored
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.console.state.disk_job import DiskJobs
@@ -142,6 +143,7 @@ class OpenedBackup:
     """Whether the owner came through the list of the states at a friend's."""
 
 
+@stored("access")
 @dataclass(frozen=True, slots=True)
 class RestorePlan:
     backup: FoundBackup

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import asdict, replace
+from dataclasses import replace
 from html import escape
 from typing import Final
 
 from aiohttp import web
 
 from garage_lite.core.health.backups import FRIEND_PREFIX
+from garage_lite.core.records import loads, pack, unpack
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup, OpenedBackup
@@ -39,7 +40,7 @@ VERBATIM: Final = 'type="text" autocomplete="off" autocapitalize="none" spellche
 
 def chosen_backup(progress: WizardProgress) -> FoundBackup | None:
     text = progress.drafts.get("backup")
-    return FoundBackup(**json.loads(text)) if text else None
+    return unpack(FoundBackup, loads(text)) if text else None
 
 
 def access_to(ctx: RequestContext, backup: FoundBackup) -> BackupAccess | None:
@@ -111,7 +112,7 @@ async def proceed(
 
 
 async def _accept(ctx: RequestContext, generation: FoundBackup) -> web.StreamResponse:
-    text = json.dumps(asdict(generation), ensure_ascii=False)
+    text = json.dumps(pack(generation), ensure_ascii=False)
     await ctx.progress.save_drafts(backup=text, started="", stopped="")
     ctx.machine.restorer.failure = None
     return see_other(RESTORE_PAGE)

@@ -252,7 +252,7 @@ async def show_state(ctx: RequestContext) -> web.StreamResponse:
     if (machine := ctx.console.machine) is None:
         return as_json(None)
     job = machine.disk_jobs.job
-    shown = None if job is None or job.is_seen else job.pack()
+    shown = None if job is None or job.is_seen else job.as_json()
     return as_json({"job": shown, "directories": await machine.settings.data_directories()})
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import asdict
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.records import pack, unpack
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.interfaces import Entry, ObjectError, TemporaryError
 from garage_lite.services.transfer.engine.report import NOTES_MAX, Report
@@ -137,12 +137,12 @@ def test_a_record_is_bounded_and_survives_saving():
         record.set_notes(bucket, [("public", "p" * 500), *[("skipped", "s" * 500)] * 29])
     assert [kind for kind, _ in buckets[-1].notes] == ["public", "warning"]
     record.end(JobState.CANCELED, 9)
-    saved = json.dumps(record.pack())
+    saved = json.dumps(pack(record))
     assert len(saved) < 300_000
-    assert json.dumps(ImportRecord.unpack(json.loads(saved)).pack()) == saved
+    assert json.dumps(pack(unpack(ImportRecord, json.loads(saved)))) == saved
     for damaged in (None, {}, json.loads(saved) | {"format": 2}):
         with pytest.raises(ValueError, match="format|fields"):
-            ImportRecord.unpack(damaged)
+            unpack(ImportRecord, damaged)
 
 
 def test_a_note_of_many_buckets_does_not_crowd_out_others():
@@ -159,4 +159,4 @@ def test_a_temporary_failure_is_remembered_until_the_next_pass():
     for bucket in ("a", "b", "b"):
         report.mark_retryable(bucket)
     report.start_over("a")
-    assert Report.unpack(asdict(report)).retryable == ["b"]
+    assert unpack(Report, pack(report)).retryable == ["b"]

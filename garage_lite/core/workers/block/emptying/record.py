@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
 from garage_lite.core.codec import decode, encode
+from garage_lite.core.records import codes_in, pack, unpack, with_codes
 from garage_lite.core.workers.runtime.job import JobState
 
 LOST_FILES_MAX: Final = 100
@@ -53,13 +54,10 @@ class EmptyingRecord:
 
 
 def encode_records(records: Iterable[EmptyingRecord]) -> bytes:
-    return encode(_TAG, [list(asdict(record).items()) for record in records])
+    packed = map(pack, records)
+    return encode(_TAG, [[*each.items(), ("codes", codes_in(each))] for each in packed])
 
 
 def decode_records(stored: bytes) -> list[EmptyingRecord]:
-    """Skip the fields that a newer version has added."""
-    known = {each.name for each in fields(EmptyingRecord)}
-    return [
-        EmptyingRecord(**{name: value for name, value in pairs if name in known})
-        for pairs in decode(stored, _TAG)
-    ]
+    packed = map(dict, decode(stored, _TAG))
+    return [unpack(EmptyingRecord, with_codes(each, each.pop("codes", {}))) for each in packed]
