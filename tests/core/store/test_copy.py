@@ -26,9 +26,10 @@ from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.store.objects.checksums import digests_of
 from garage_lite.core.store.objects.requests import ReadCondition, WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from tests.core.store.multipart.uploads import WHOLE, complete, create, put_all, put_part
+from tests.core.store.multipart.uploads import WHOLE, complete, create, put_all, store_part
 from tests.core.store.objects.customer_keys import KEY, OTHER
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
+from tests.objects import Bytes
 
 
 async def copy(
@@ -302,7 +303,7 @@ async def test_a_copy_of_an_upload_of_one_empty_part(w: World) -> None:
 async def test_a_gap_in_the_list_of_parts_is_neither_read_nor_copied_over(w: World) -> None:
     upload_id = await create(w)
     claims = [
-        CompletedPart(number, (await put_part(w, upload_id, number, b"x")).etag_text)
+        CompletedPart(number, (await store_part(w, upload_id, number, b"x")).etag_text)
         for number in range(1, LIST_PARTS + 3)
     ]
     await complete(w, upload_id, claims)

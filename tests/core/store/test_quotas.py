@@ -15,11 +15,12 @@ from garage_lite.core.errors import QuotaExceeded, Unavailable
 from garage_lite.core.model import quotas as rules
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.complete import CompleteRequest
 from garage_lite.core.store.objects import quotas
 from garage_lite.core.store.objects.delete import DeleteKey
-from tests.core.store.world import Bytes, World, pattern
+from tests.core.store.multipart.uploads import create
+from tests.core.store.world import World, pattern
+from tests.objects import Bytes, put_part
 from tests.waiting import until_async
 
 QUOTA = 30_000
@@ -38,19 +39,16 @@ async def limit(w: World, size: int | None = QUOTA, objects: int | None = None) 
     await w.keep_bucket(w.bucket)
 
 
-async def create(w: World, key: bytes = b"key"):
-    return (await w.uploads.create(CreateUploadRequest(w.bucket, key, "GK1")))[0]
+async def put_sized_part(w: World, upload, number: int, body: int | Bytes, key: bytes = b"key"):
+    body = pattern(body, number) if isinstance(body, int) else body
+    return await put_part(w, w.bucket, key, upload, number, body)
 
 
-async def put_part(w: World, upload, number: int, body: int | Bytes, key: bytes = b"key"):
-    body = Bytes(pattern(body, number)) if isinstance(body, int) else body
-    part = await w.uploads.put_part(PartRequest(w.bucket, key, upload, number, body))
-    return CompletedPart(number, part.etag_text)
-
-
-async def upload(w: World, key: bytes, sizes: list[int]) -> None:
+async def put_in_parallel_parts(w: World, key: bytes, sizes: list[int]) -> None:
     id_ = await create(w, key)
-    parts = await asyncio.gather(*(put_part(w, id_, n, s, key) for n, s in enumerate(sizes, 1)))
+    parts = await asyncio.gather(
+        *(put_sized_part(w, id_, n, s, key) for n, s in enumerate(sizes, 1))
+    )
     await w.uploads.complete(CompleteRequest(w.bucket, key, id_, parts))
 
 
@@ -121,9 +119,9 @@ async def test_an_object_quota_counts_uploads_and_markers(w: World, kind: str) -
 async def test_parts_count(w: World, size: int) -> None:
     await limit(w)
     id_ = await create(w)
-    count = await count_until_refused(lambda number: put_part(w, id_, number, size))
+    count = await count_until_refused(lambda number: put_sized_part(w, id_, number, size))
     assert count == (3 if size > 1 else 10)
-    await put_part(w, id_, 1, size)  # A part can be sent again.
+    await put_sized_part(w, id_, 1, size)  # A part can be sent again.
     await w.uploads.abort(w.bucket.id, b"key", id_)
     await w.put(b"other", pattern(QUOTA))
 
@@ -145,7 +143,7 @@ async def test_concurrent_writes_share_the_quota_exactly(w: World) -> None:
     await limit(w)
     id_ = await create(w)
     bodies = [Bytes(pattern(10_000, number)) for number in range(12)]
-    writes = [put_part(w, id_, number, body) for number, body in enumerate(bodies[:6], 1)]
+    writes = [put_sized_part(w, id_, number, body) for number, body in enumerate(bodies[:6], 1)]
     writes += [w.put(b"%d" % number, body) for number, body in enumerate(bodies[6:])]
     outcomes = await asyncio.gather(*writes, return_exceptions=True)
     assert sum(isinstance(one, QuotaExceeded) for one in outcomes) == 9
@@ -186,7 +184,7 @@ async def test_a_body_of_unknown_size_is_stopped(w: World, is_part: bool) -> Non
     await limit(w)
     body = Bytes(pattern(20 * QUOTA), chunk=1000, announced=False)
     with pytest.raises(QuotaExceeded):
-        await (put_part(w, await create(w), 1, body) if is_part else w.put(b"key", body))
+        await (put_sized_part(w, await create(w), 1, body) if is_part else w.put(b"key", body))
     assert body.asked * 1000 < 1.3 * QUOTA
     await w.nothing_left()
 
@@ -194,8 +192,8 @@ async def test_a_body_of_unknown_size_is_stopped(w: World, is_part: bool) -> Non
 async def test_a_completed_upload_does_not_count_twice(w: World) -> None:
     """No cascade runs here, so the rows of the parts are still there."""
     await limit(w, QUOTA, 2)
-    await upload(w, b"one", [5000, 5000, 5000])
-    await upload(w, b"two", [5000, 5000, 5000])
+    await put_in_parallel_parts(w, b"one", [5000, 5000, 5000])
+    await put_in_parallel_parts(w, b"two", [5000, 5000, 5000])
     assert (await w.counters()).part_bytes == QUOTA
     with pytest.raises(QuotaExceeded):
         await w.put(b"one", pattern(15_001))
@@ -206,9 +204,9 @@ async def test_an_overwrite_that_does_not_grow_is_possible(w: World, quota: int)
     await w.put(b"key", pattern(QUOTA))
     await limit(w, quota, 1)
     await w.put(b"key", pattern(QUOTA, 1), headers=(("content-type", "text/plain"),))
-    await upload(w, b"key", [QUOTA // 2, QUOTA // 2])
+    await put_in_parallel_parts(w, b"key", [QUOTA // 2, QUOTA // 2])
     with pytest.raises(QuotaExceeded):
-        await upload(w, b"key", [QUOTA // 2, QUOTA // 2 + 1])
+        await put_in_parallel_parts(w, b"key", [QUOTA // 2, QUOTA // 2 + 1])
 
 
 async def test_a_full_bucket_can_be_pruned_and_filled_again(w: World) -> None:
@@ -230,7 +228,7 @@ async def test_counts_that_follow_changes_equal_a_new_count(w: World, monkeypatc
     chance, numbers = random.Random(1), itertools.count()
     steps = [
         *WITHOUT_CONTENT.values(),
-        lambda w, number: upload(w, name(number), [10, 2000]),
+        lambda w, number: put_in_parallel_parts(w, name(number), [10, 2000]),
         lambda w, number: w.cascade(),
     ]
     await w.put(b"first", b"")

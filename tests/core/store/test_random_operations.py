@@ -15,8 +15,9 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
-from tests.core.store.multipart.uploads import complete, create, put_part
-from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
+from tests.core.store.multipart.uploads import complete, create, store_part
+from tests.core.store.world import BLOCK, OPTIONS, World, pattern
+from tests.objects import Bytes
 from tests.waiting import until_async
 
 KEYS = [b"a", b"b", b"b/c", b"\0", b"long" * 200]
@@ -97,8 +98,8 @@ class Model:
         claims = []
         for number, content in enumerate(contents, 1):
             if self.random.random() < 0.3:
-                await put_part(self.w, upload_id, number, self.content(), key)
-            part = await put_part(self.w, upload_id, number, content, key)
+                await store_part(self.w, upload_id, number, self.content(), key)
+            part = await store_part(self.w, upload_id, number, content, key)
             claims.append(CompletedPart(number, part.etag_text))
         if self.random.random() < 0.3:
             await self.w.uploads.abort(self.w.bucket.id, key, upload_id)

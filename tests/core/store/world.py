@@ -8,9 +8,8 @@ async with World(tmp_path) as w:
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -24,18 +23,17 @@ from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import BadDigest
 from garage_lite.core.ids import BlockHash, BucketId, NodeId
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.objects import Checksum, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row, rest_of
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
@@ -47,42 +45,12 @@ from garage_lite.system import SystemEntropy
 from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.lone_keyring import lone_keyring
 from tests.core.tables_on_disk import lone_tables
+from tests.objects import Bytes, put
 from tests.stored_blocks import Stored, stored_copies
 
 BLOCK = 1000
 """Block size for tests, chosen so that objects with many blocks stay small."""
 OPTIONS = StoreOptions(block_bytes=BLOCK, inline_bytes=100)
-
-
-class Bytes:
-    """An in-memory request body that is read in chunks of `chunk` bytes."""
-
-    def __init__(
-        self,
-        content: bytes,
-        chunk: int = 333,
-        digests: Iterable[str] = (),
-        expected: Mapping[str, bytes] | None = None,
-        announced: bool = True,
-    ) -> None:
-        self.size = len(content) if announced else None
-        self.digests = frozenset(digests) | frozenset(expected or ())
-        self.expected = dict(expected or {})
-        self.asked = 0
-        """Number of calls to `read`."""
-        self._chunks = [content[at : at + chunk] for at in range(0, len(content), chunk)]
-
-    async def read(self) -> bytes:
-        self.asked += 1
-        await asyncio.sleep(0)
-        return self._chunks.pop(0) if self._chunks else b""
-
-    def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
-        for name, value in self.expected.items():
-            if digests[name] != value:
-                raise BadDigest
-        names = sorted(self.digests - {"MD5"})
-        return Checksum(names[0], digests[names[0]]) if names else None
 
 
 class TestClock(Clock):
@@ -186,9 +154,9 @@ class World:
         customer_key: CustomerKey | None = None,
         headers: tuple[tuple[str, str], ...] = (),
     ) -> ObjectVersion:
-        body = Bytes(content) if isinstance(content, bytes) else content
-        request = PutRequest(self.bucket, key, body, headers, customer_key, guard)
-        return await self.objects.put(request)
+        return await put(
+            self, self.bucket, key, content, headers=headers, customer_key=customer_key, guard=guard
+        )
 
     async def get(
         self,

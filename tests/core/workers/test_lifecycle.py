@@ -14,7 +14,7 @@ import pytest_asyncio
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, build_document
-from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest
+from garage_lite.core.store.objects.requests import ImportOrigin
 from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.workers import lifecycle_scan
@@ -24,8 +24,8 @@ from garage_lite.core.workers.lifecycle_scan import (
     remove_noncurrent,
 )
 from garage_lite.core.workers.runtime.runner import WorkerState
-from tests.core.store.world import Bytes
 from tests.core.workers.expiration import Expiring, rule
+from tests.objects import put
 
 
 @pytest_asyncio.fixture
@@ -97,7 +97,7 @@ async def test_a_file_that_a_rename_replaces_keeps_its_days(w: Expiring) -> None
     await w.rules(rule(noncurrent_days=5))
     await w.fill("new")
     long_ago = ImportOrigin(w.clock.now_ms() - 20 * DAY_MS)
-    await w.objects.put(PutRequest(w.settings, b"old", Bytes(b"x"), origin=long_ago))
+    await put(w, w.settings, b"old", b"x", origin=long_ago)
     request = RenameRequest(w.settings, b"old", b"new", replace=True, authorize=None)
     await rename(w.objects.storage, request)
     await w.later(4)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 
 import pytest
 
@@ -14,13 +13,12 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import Calendar, build_document
 from garage_lite.core.model.rowkeys import Table, in_bucket, object_prefix
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.node import Node
 from tests.core.cluster.block.block_cluster import BlockCluster, block_cluster
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.harness.loop import run
 
 DAY_S = 60
@@ -40,18 +38,13 @@ class Memory:
         self.rows[name] = value or b""
 
 
-async def make_bucket(node: Node, versioning: Versioning) -> BucketId:
+async def make_expiring_bucket(node: Node, versioning: Versioning) -> BucketId:
     made = await node.buckets.create(global_alias=NAME)
     if versioning is not Versioning.OFF:
         await node.buckets.set_versioning(made, versioning)
     rules = build_document([{"enabled": True, "days": 1, "noncurrent_days": 1}])
     await node.buckets.configure(made, {"lifecycle": rules})
     return made
-
-
-async def put(node: Node, key: bytes, content: bytes) -> None:
-    bucket = await node.catalog.find(NAME)
-    await node.objects.put(PutRequest(bucket, key, Bytes(content)))
 
 
 async def one_run(node: Node) -> str:
@@ -86,10 +79,10 @@ async def found(w: BlockCluster, number: int, key: bytes) -> bool:
 def test_one_node_does_it_for_all() -> None:
     async def scenario() -> None:
         async with block_cluster() as w:
-            await w.cluster.nodes[0].run(lambda node: make_bucket(node, Versioning.OFF))
+            await w.cluster.nodes[0].run(lambda node: make_expiring_bucket(node, Versioning.OFF))
             for number in range(5):
                 key = b"k%d" % number
-                await w.cluster.nodes[number % 3].run(partial(put, key=key, content=b"x"))
+                await w.cluster.nodes[number % 3].run(put, NAME, key, b"x")
             await asyncio.sleep(2 * DAY_S)
             said = [await node.run(one_run) for node in w.cluster.nodes]
             assert sorted(said) == ["Objects expired: 0"] * 2 + ["Objects expired: 5"]
@@ -114,14 +107,16 @@ def test_what_the_node_has_not_heard_of_stays(versioning: Versioning) -> None:
 
     async def scenario() -> None:
         async with block_cluster() as w:
-            bucket = await w.cluster.nodes[0].run(lambda node: make_bucket(node, versioning))
-            await w.cluster.nodes[0].run(partial(put, key=b"k", content=b"old"))
+            bucket = await w.cluster.nodes[0].run(
+                lambda node: make_expiring_bucket(node, versioning)
+            )
+            await w.cluster.nodes[0].run(put, NAME, b"k", b"old")
             await asyncio.sleep(2 * DAY_S)
             row = in_bucket(Table.OBJECT, bucket)
             (leader,) = (n for n in range(3) if w.node(n).tables.is_first_replica(row))
             with cut_off(w, leader):
                 await asyncio.sleep(10)
-                await w.cluster.nodes[leader - 1].run(partial(put, key=b"k", content=b"new"))
+                await w.cluster.nodes[leader - 1].run(put, NAME, b"k", b"new")
             await w.cluster.until(lambda: w.node(leader).tables.is_first_replica(row))
             own = w.node(leader).tables.durable().with_prefix(object_prefix(bucket, b"k"))
             assert len(own) == 1, "it knows the old version alone"

@@ -3,7 +3,7 @@
     async def main(loop):
         cluster = Cluster(loop, seed=7, nodes=3, copies=3)
         await cluster.start()
-        await cluster.nodes[0].run(lambda node: node.objects.put(...))
+        await cluster.nodes[0].run(put, bucket, b"key", b"content")
         cluster.nodes[1].kill(power=True)
         await cluster.nodes[1].start()
 
@@ -169,8 +169,8 @@ class SimNode:
         self.is_on_trial = False
         self._update_final.set()
 
-    async def run(self, work: Callable[[Node], Awaitable[T]]) -> T:
-        """Run `work` inside the node's process, and return its result.
+    async def run(self, work: Callable[..., Awaitable[T]], /, *args: Any, **options: Any) -> T:
+        """Run `work(node, *args, **options)` inside the node's process, and return its result.
 
         Raises NodeDied if the node is not running, or is killed in the meantime.
         """
@@ -179,7 +179,7 @@ class SimNode:
             raise NodeDied
 
         async def inside() -> T:
-            return await work(node)
+            return await work(node, *args, **options)
 
         loop = self._cluster.loop
         # A context cannot be entered twice at once, so each task gets its own copy.

@@ -19,13 +19,12 @@ from garage_lite.core.limits import MEMORY_WINDOWS_IN
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
 from tests.core.cluster.block.block_cluster import BUCKET, MIB, block_cluster, rows_of
-from tests.core.store.world import Bytes
+from tests.objects import get, put
 from tests.sim.harness.loop import fast_forward, run
 from tests.sim.harness.network import SimPeers
 
@@ -125,20 +124,12 @@ def test_an_object_of_one_block_takes_two_round_trips_and_a_read_of_it_one() -> 
             # a node that has just started does not know the current settings
             await asyncio.sleep(5)
             start = w.loop.time()
-            version = await w.cluster.nodes[0].run(
-                lambda node: node.objects.put(PutRequest(bucket, b"key", Bytes(A), (), None, None))
-            )
+            version = await w.cluster.nodes[0].run(put, bucket, b"key", A)
             assert w.loop.time() - start < 0.4 + 0.05
-
-            async def read(node: Node) -> bytes:
-                version = await node.objects.head(BUCKET, b"key", None)
-                stream = await node.objects.read(BUCKET, version, 0, version.size)
-                return b"".join([piece async for piece in stream])
-
             assert version.size == len(A)
             await w.quiet()
             start = w.loop.time()
-            assert await w.cluster.nodes[1].run(read) == A
+            assert await w.cluster.nodes[1].run(get, bucket, b"key") == A
             assert w.loop.time() - start < 0.2 + 0.03
 
     run(scenario())

@@ -38,7 +38,7 @@ async def w(tmp_path, monkeypatch):
         yield world
 
 
-async def put(w, names):
+async def put_each(w, names):
     for name in names.split():
         await w.put(name.encode(), b"" if name.endswith("/") else b"old")
 
@@ -84,7 +84,7 @@ def named(*found):
 
 
 async def test_a_folder_that_a_client_deleted_key_by_key_is_restored_without_older_deletions(w):
-    await put(w, "p/trip/ p/trip/1 p/trip/2 p/trip/3 p/trip/blurred p/trip/day/4 p/z note")
+    await put_each(w, "p/trip/ p/trip/1 p/trip/2 p/trip/3 p/trip/blurred p/trip/day/4 p/z note")
     await delete(w, "p/trip/blurred")
     await delete(w, "note", 3 * WEEK)
     await delete(w, "p/trip/1 p/trip/blurred p/trip/day/4 p/trip/3 p/trip/2 p/trip/", 2 * MINUTE)
@@ -101,7 +101,7 @@ async def test_a_folder_that_a_client_deleted_key_by_key_is_restored_without_old
 
 
 async def test_a_job_is_one_deletion_and_moved_files_are_shown_apart(w):
-    await put(w, "a/1 a/2 a/3 a/4 a/5 a/6")
+    await put_each(w, "a/1 a/2 a/3 a/4 a/5 a/6")
     await delete(w, "a/2", job_ms=w.clock.now_ms())
     await delete(w, "a/4 a/5", is_move=True)
     await delete(w, "a/1 a/3 a/6", WEEK, job_ms=w.clock.now_ms() + 1)
@@ -112,7 +112,7 @@ async def test_a_job_is_one_deletion_and_moved_files_are_shown_apart(w):
 
 
 async def test_a_search_finds_folders_and_files_and_all_but_some_are_restored(w):
-    await put(w, "a/E\u0301te\u0301/1 a/E\u0301te\u0301/2 a/ete.txt a/x b/été b/y")
+    await put_each(w, "a/E\u0301te\u0301/1 a/E\u0301te\u0301/2 a/ete.txt a/x b/été b/y")
     await delete(w, "a/E\u0301te\u0301/1 a/E\u0301te\u0301/2 a/ete.txt a/x b/été b/y")
     found = await rows(w, search="ÉTÉ")
     assert summary(found) == [("b/été", 1), ("a/ete.txt", 1), ("a/E\u0301te\u0301/", 2)]
@@ -121,7 +121,7 @@ async def test_a_search_finds_folders_and_files_and_all_but_some_are_restored(w)
 
 
 async def test_a_restore_keeps_a_file_that_took_over_the_id_of_its_marker(w):
-    await put(w, "a")
+    await put_each(w, "a")
     await set_versioning(w, Versioning.SUSPENDED)
     await delete(w, "a")
     found, _ = await files_of(w).deleted(b"", FIRST, Search(""))
@@ -133,7 +133,7 @@ async def test_a_restore_keeps_a_file_that_took_over_the_id_of_its_marker(w):
 async def test_a_scan_neither_shows_a_hidden_name_nor_continues_from_one(w):
     folders = ["", "a/", "a/b/", "a/b/c/", "a0/", "d/", "d/e/"]
     keys = sorted((folder + name).encode() for folder in folders for name in ("", "0", "z"))[1:]
-    await put(w, b" ".join(keys).decode())
+    await put_each(w, b" ".join(keys).decode())
     listing, cases = Listing(w.tables), []
     for chance in map(random.Random, range(12)):
         allowed = {each.encode() for each in folders if chance.random() < 0.6} | {b"d/e/"}

@@ -15,12 +15,12 @@ from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.selection import Item, Selection
 from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.versions.deleted import FIRST
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from tests.core.store.files.support import files_of
 from tests.core.store.versions.histories import Histories
-from tests.core.store.world import Bytes, World, pattern
+from tests.core.store.world import World, pattern
+from tests.objects import Bytes, put
 
 
 @pytest.fixture
@@ -53,9 +53,7 @@ async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, si
     headers, tags = (("x-amz-meta-mtime", "12.5"),), parse_tagging_header("a=b")
     attributes = initial_attributes(tags)
     body = Bytes(pattern(size))
-    await w.objects.put(
-        PutRequest(w.bucket, b"a", body, headers, attributes=attributes, sse_s3=encrypted)
-    )
+    await put(w, w.bucket, b"a", body, headers=headers, attributes=attributes, sse_s3=encrypted)
     assert await files_of(w).move(b"a", files_of(w, other), b"a", replace=False) == size
     assert await contents(w) == {}
     await w.cascade()
@@ -69,7 +67,7 @@ async def test_a_move_to_another_bucket_keeps_metadata_tags_and_encryption(w, si
 @pytest.mark.parametrize("note_bytes", [1, 2040])
 async def test_a_move_records_the_upload_date_if_the_metadata_has_room(w, note_bytes):
     note = ("x-amz-meta-note", "x" * note_bytes)
-    stored = await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"a"), (note,)))
+    stored = await put(w, w.bucket, b"a", b"a", headers=(note,))
     other = await other_bucket(w)
     await files_of(w).move(b"a", files_of(w, other), b"b", replace=False)
     headers = (await w.objects.head(other.id, b"b")).meta.headers
@@ -127,7 +125,7 @@ async def test_a_failed_copy_keeps_the_source(w, monkeypatch):
 
 async def test_a_locked_file_is_copied_but_not_moved(w):
     held = with_initial_lock(LwwMap(), VersionLock(legal_hold=True))
-    await w.objects.put(PutRequest(w.bucket, b"a", Bytes(b"1"), attributes=held))
+    await put(w, w.bucket, b"a", b"1", attributes=held)
     files = files_of(w)
     assert await refusal(files.move(b"a", files, b"b", replace=False)) == "locked"
     assert await refusal(files.move(b"none", files, b"c", replace=False)) == "gone"

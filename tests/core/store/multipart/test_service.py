@@ -30,16 +30,16 @@ from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteResult
 from garage_lite.core.store.multipart.listing import UploadListMarker
 from garage_lite.core.store.multipart.service import (
-    CreateUploadRequest,
     PartRequest,
     upload_id_from,
 )
 from garage_lite.core.store.objects.checksums import new_digest
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
-from tests.core.store.multipart.uploads import PARTS, WHOLE, complete, create, put_all, put_part
+from tests.core.store.multipart.uploads import PARTS, WHOLE, complete, create, put_all, store_part
 from tests.core.store.objects.customer_keys import KEY, OTHER
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
+from tests.objects import Bytes, begin_upload
 
 
 async def test_parts_become_an_object(w: World) -> None:
@@ -109,8 +109,8 @@ async def test_parts_that_are_not_named_go(w: World) -> None:
 
 async def test_a_part_that_is_uploaded_again_replaces_the_first(w: World) -> None:
     upload_id = await create(w)
-    first = await put_part(w, upload_id, 1, pattern(5 * BLOCK))
-    second = await put_part(w, upload_id, 1, b"again")
+    first = await store_part(w, upload_id, 1, pattern(5 * BLOCK))
+    second = await store_part(w, upload_id, 1, b"again")
     left = await w.left()
     assert (left.parts, left.live_refs) == (1, 1)
     assert await w.counters() == Counters(uploads=1, parts=1, part_bytes=5)
@@ -123,14 +123,14 @@ async def test_a_part_that_is_uploaded_again_replaces_the_first(w: World) -> Non
 async def test_a_part_replaced_during_completion(w: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """A part is re-uploaded between validation and commit. Its old data must not be referenced."""
     upload_id = await create(w)
-    first = await put_part(w, upload_id, 1, pattern(3 * BLOCK))
+    first = await store_part(w, upload_id, 1, pattern(3 * BLOCK))
     compare_and_set, calls = w.tables.active.compare_and_set, 0
 
     async def late(*arguments):
         nonlocal calls
         calls += 1
         if calls == 1:
-            await put_part(w, upload_id, 1, pattern(3 * BLOCK, seed=9))
+            await store_part(w, upload_id, 1, pattern(3 * BLOCK, seed=9))
             await w.cascade()
         return await compare_and_set(*arguments)
 
@@ -168,7 +168,7 @@ async def test_parts_may_have_any_size(tmp_path: Path) -> None:
     async with World(tmp_path) as w:
         upload_id = await create(w)
         claims = [
-            CompletedPart(number, (await put_part(w, upload_id, number, pattern(size))).etag_text)
+            CompletedPart(number, (await store_part(w, upload_id, number, pattern(size))).etag_text)
             for number, size in ((1, 2000), (2, 0), (3, 1))
         ]
         await complete(w, upload_id, claims)
@@ -188,7 +188,7 @@ async def test_a_repeated_complete_answers_as_the_first(tmp_path: Path) -> None:
         with pytest.raises(NoSuchUpload):
             await w.uploads.abort(w.bucket.id, b"key", upload_id)
         with pytest.raises(NoSuchUpload):
-            await put_part(w, upload_id, 1, b"late")
+            await store_part(w, upload_id, 1, b"late")
     async with World(tmp_path) as w:
         assert await complete(w, upload_id, claims, guard=absent) == first
         assert await w.get(b"key") == WHOLE
@@ -216,7 +216,7 @@ async def test_abort_takes_everything_and_ends_the_upload(w: World) -> None:
     for attempt in (
         w.uploads.abort(w.bucket.id, b"key", upload_id),
         complete(w, upload_id, claims),
-        put_part(w, upload_id, 1, b"x"),
+        store_part(w, upload_id, 1, b"x"),
         w.uploads.list_parts(w.bucket.id, b"key", upload_id),
     ):
         with pytest.raises(NoSuchUpload):
@@ -258,7 +258,7 @@ async def test_a_part_in_flight_when_the_upload_is_aborted_leaves_nothing(w: Wor
             return await super().read()
 
     with pytest.raises(NoSuchUpload):
-        await put_part(w, upload_id, 1, Late(pattern(5 * BLOCK)))
+        await store_part(w, upload_id, 1, Late(pattern(5 * BLOCK)))
     await w.nothing_left()
 
 
@@ -325,7 +325,7 @@ async def test_impossible_checksum_types(w: World) -> None:
         await create(w, checksum_type=ChecksumType.COMPOSITE)
     upload_id = await create(w, checksum_algorithm="CRC32")
     with pytest.raises(NotAllowedHere):
-        await put_part(w, upload_id, 1, Bytes(b"x", digests=["SHA1"]))
+        await store_part(w, upload_id, 1, Bytes(b"x", digests=["SHA1"]))
     left = await w.left()
     assert left.live_refs == 0
 
@@ -334,15 +334,15 @@ async def test_encrypted_parts(w: World) -> None:
     upload_id = await create(w, customer_key=KEY)
     claims = []
     for number, content in PARTS.items():
-        part = await put_part(w, upload_id, number, content, customer_key=KEY)
+        part = await store_part(w, upload_id, number, content, customer_key=KEY)
         claims.append(CompletedPart(number, part.etag_text))
     with pytest.raises(NotAllowedHere, match="requested encryption"):
-        await put_part(w, upload_id, 9, b"x")
+        await store_part(w, upload_id, 9, b"x")
     with pytest.raises(NotAllowedHere, match="did not match"):
-        await put_part(w, upload_id, 9, b"x", customer_key=OTHER)
+        await store_part(w, upload_id, 9, b"x", customer_key=OTHER)
     plain = await create(w)
     with pytest.raises(NotAllowedHere, match="did not request encryption"):
-        await put_part(w, plain, 1, b"x", customer_key=KEY)
+        await store_part(w, plain, 1, b"x", customer_key=KEY)
     await complete(w, upload_id, claims)
     assert await w.get(b"key", customer_key=KEY) == WHOLE
     assert await w.get(b"key", 2000, 7000, customer_key=KEY) == WHOLE[2000:7000]
@@ -355,7 +355,7 @@ async def test_an_empty_last_part_after_a_full_list(w: World) -> None:
     claims = []
     for number in range(1, LIST_PARTS + 2):
         content = b"x" if number <= LIST_PARTS else b""
-        part = await put_part(w, upload_id, number, content)
+        part = await store_part(w, upload_id, number, content)
         claims.append(CompletedPart(number, part.etag_text))
     await complete(w, upload_id, claims)
     assert await w.get(b"key") == b"x" * LIST_PARTS
@@ -440,7 +440,7 @@ async def test_a_part_of_an_ended_upload_is_refused_before_all_of_it_is_read(
     tmp_path: Path,
 ) -> None:
     async with World(tmp_path) as w:
-        upload, _ = await w.uploads.create(CreateUploadRequest(w.bucket, b"key", "GK1"))
+        upload = await begin_upload(w, w.bucket, b"key", "GK1")
         await w.uploads.abort(w.bucket.id, b"key", upload)
         body = Bytes(pattern(50_000))
         with pytest.raises(NoSuchUpload):

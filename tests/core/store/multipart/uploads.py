@@ -5,21 +5,20 @@ from __future__ import annotations
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.service import PartRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
+from tests.objects import Bytes, begin_upload
 
 PARTS = {number: pattern(2 * BLOCK + 100 * number, seed=number) for number in (1, 2, 5, 7)}
 WHOLE = b"".join(PARTS.values())
 
 
 async def create(w: World, key: bytes = b"key", **more: object) -> VersionId:
-    request = CreateUploadRequest(w.bucket, key, "GK1", **more)  # type: ignore[arg-type]
-    upload_id, _ = await w.uploads.create(request)
-    return upload_id
+    return await begin_upload(w, w.bucket, key, "GK1", **more)
 
 
-async def put_part(
+async def store_part(
     w: World,
     upload_id: VersionId,
     number: int,
@@ -36,7 +35,7 @@ async def put_part(
 async def put_all(w: World, upload_id: VersionId) -> list[CompletedPart]:
     claims = {}
     for number in (7, 2, 1, 5):
-        part = await put_part(w, upload_id, number, PARTS[number])
+        part = await store_part(w, upload_id, number, PARTS[number])
         claims[number] = CompletedPart(number, part.etag_text)
     return [claims[number] for number in sorted(claims)]
 

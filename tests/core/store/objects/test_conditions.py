@@ -19,7 +19,8 @@ from garage_lite.core.store.objects.requests import (
     check_write,
     etag_matches,
 )
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
+from tests.objects import Bytes
 
 VERSION = ObjectVersion(
     placeholder_timestamp(VersionId(bytes(16))),

@@ -13,7 +13,8 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.memory_budget import MemoryBudget, Reservation
 from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.writer import StoreOptions
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
+from tests.objects import Bytes
 
 
 def nobody() -> None:

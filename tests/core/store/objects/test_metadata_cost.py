@@ -9,11 +9,9 @@ from unittest.mock import patch
 
 import pytest
 
-from garage_lite.core.ids import VersionId
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.writer import StoreOptions
-from tests.core.store.world import Bytes, World, pattern
+from tests.core.store.world import World, pattern
+from tests.objects import Bytes, put_multipart
 
 BLOCK = 64
 FEW, MANY = 150, 600
@@ -30,20 +28,14 @@ async def w(tmp_path: Path) -> AsyncIterator[World]:
         yield world
 
 
-async def put(w: World, blocks: int) -> None:
+async def put_blocks(w: World, blocks: int) -> None:
     await w.put(b"key", Bytes(pattern(blocks * BLOCK, seed=blocks), chunk=10 * BLOCK))
 
 
 async def parts(w: World, count: int) -> None:
     """Do a multipart upload with one block per part."""
-    upload: VersionId
-    upload, _ = await w.uploads.create(CreateUploadRequest(w.bucket, b"key", "GK1"))
-    claims = []
-    for number in range(1, count + 1):
-        body = Bytes(pattern(BLOCK, seed=1000 * count + number))
-        part = await w.uploads.put_part(PartRequest(w.bucket, b"key", upload, number, body))
-        claims.append(CompletedPart(number, part.etag_text))
-    await w.uploads.complete(CompleteRequest(w.bucket, b"key", upload, claims))
+    bodies = (pattern(BLOCK, seed=1000 * count + number) for number in range(1, count + 1))
+    await put_multipart(w, w.bucket, b"key", *bodies, initiator="GK1")
 
 
 async def written(w: World, work: Awaitable[None]) -> int:
@@ -62,7 +54,7 @@ async def written(w: World, work: Awaitable[None]) -> int:
     return total
 
 
-@pytest.mark.parametrize("upload", [put, parts])
+@pytest.mark.parametrize("upload", [put_blocks, parts])
 async def test_metadata_grow_with_the_blocks_and_not_with_their_square(
     w: World, upload: Upload
 ) -> None:

@@ -32,8 +32,9 @@ from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import KEY
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
+from tests.objects import Bytes
 from tests.waiting import until_async
 
 A, B, C = CONTENTS = [pattern(300, seed) for seed in range(3)]

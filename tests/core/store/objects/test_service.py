@@ -26,10 +26,10 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.version_history import newest_live_version, rows_that_decide
-from tests.core.store.world import BLOCK, Bytes, World, pattern
+from tests.core.store.world import BLOCK, World, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
+from tests.objects import Bytes, put
 
 SIZES = [0, 1, 100, 101, BLOCK - 1, BLOCK, BLOCK + 1, 5 * BLOCK, 7 * BLOCK + 13]
 
@@ -336,7 +336,7 @@ async def test_a_small_put_that_began_before_versioning_removes_nothing(w: World
     w.versioning(Versioning.ENABLED)
     await w.keep_bucket(w.bucket)
     kept = await w.put(b"key", b"kept")
-    late = await w.objects.put(PutRequest(before, b"key", Bytes(b"late")))
+    late = await put(w, before, b"key", b"late")
     assert not late.null
     assert await w.get(b"key") == b"late"
     assert await w.get(b"key", version_id=kept.version_id) == b"kept"

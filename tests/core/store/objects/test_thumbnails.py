@@ -19,7 +19,8 @@ from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
 from garage_lite.services.transfer.mirror.source import _changed_ms
-from tests.core.store.world import Bytes, World, pattern
+from tests.core.store.world import World, pattern
+from tests.objects import Bytes, put
 from tests.stored_blocks import file_contents
 from tests.thumbnail_images import jpeg
 
@@ -134,7 +135,7 @@ async def test_those_of_all_versions_follow_a_rename(w: World, is_encrypted: boo
 
 async def test_it_is_encrypted_like_its_file(w: World) -> None:
     w.versioning(Versioning.ENABLED)
-    version = await w.objects.put(PutRequest(w.bucket, KEY, Bytes(pattern(2000)), sse_s3=True))
+    version = await put(w, w.bucket, KEY, pattern(2000), sse_s3=True)
     await store(w, version)
     await w.storage.keyring.rotate()
     await copy(w, b"other key", sse_s3=True, with_thumbnail=True)

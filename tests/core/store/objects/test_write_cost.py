@@ -19,8 +19,9 @@ from garage_lite.core.model.rowkeys import Table, block_ref_row
 from garage_lite.core.store.objects import writer
 from garage_lite.core.store.objects.requests import WriteCondition
 from tests.core.store.objects.customer_keys import KEY
-from tests.core.store.world import BLOCK, OPTIONS, Bytes, pattern
+from tests.core.store.world import BLOCK, OPTIONS, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
+from tests.objects import Bytes
 from tests.waiting import until_async
 
 CONTENT = pattern(BLOCK // 2)

@@ -29,7 +29,8 @@ from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.store.objects.writer import DataWriter, StoreOptions
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import ENCRYPTION, KEY
-from tests.core.store.world import BLOCK, OPTIONS, Bytes, World, pattern
+from tests.core.store.world import BLOCK, OPTIONS, World, pattern
+from tests.objects import Bytes
 from tests.waiting import until_async
 
 DATA = DataId(b"d" * 16)

@@ -8,13 +8,12 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.tags import ATTRIBUTE, Tag, Tags, document, from_attributes
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions.rename import Renamed, check_rename, rename
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
 from garage_lite.core.store.versions.scan import START, page_after
-from tests.core.store.world import Bytes
+from tests.objects import get, put
 
 OLD, NEW = b"old", b"new"
 
@@ -41,7 +40,7 @@ class Histories:
             if content is None:
                 await self.objects.delete(self.bucket, key)
             else:
-                await self.objects.put(PutRequest(self.bucket, key, Bytes(content), **options))
+                await put(self, self.bucket, key, content, **options)
 
     async def tag(self, key: bytes, value: str, version_id: str | None = None) -> None:
         tags = document([Tag("tag", value)])
@@ -64,9 +63,7 @@ class Histories:
         for entry in await self.entries(key):
             content = None
             if not entry.is_marker:
-                version = await self.objects.head(self.bucket.id, key, entry.version_id)
-                stream = await self.objects.read(self.bucket.id, version, 0, version.size)
-                content = b"".join([piece async for piece in stream])
+                content = await get(self, self.bucket, key, entry.version_id)
             tags = from_attributes(entry.attributes)
             found.append(Seen(content, entry.mtime_ms, (entry.etag, entry.parts), tags))
         return found

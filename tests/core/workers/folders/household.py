@@ -15,7 +15,6 @@ from garage_lite.core.store.files.following import Sharing
 from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.selection import Item, Selection
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.store.share_links import ShareLink, ShareLinks, find_link
 from garage_lite.core.table.schema import Update
@@ -24,7 +23,7 @@ from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.folders.tasks import FolderServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Platform, running_node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import BUCKET, VERSIONED
 from tests.sim.harness.cluster import LOG_FILE_BYTES, config_for
 from tests.sim.harness.files import SimFiles
@@ -62,15 +61,13 @@ class Household:
         bucket = self.catalog.bucket_by_id(self.bucket.id)
         for key in keys:
             body = Bytes(b"" if key.endswith("/") else key.encode())
-            await self.node.objects.put(PutRequest(bucket, key.encode(), body, **options))
+            await put(self.node, bucket, key, body, **options)
 
     async def files(self, bucket=None):
         """Return the content of each current file."""
-        objects, bucket, found = self.node.objects, bucket or self.bucket, {}
+        bucket, found = bucket or self.bucket, {}
         for entry in (await self.node.listing.objects(bucket.id)).entries:
-            version = await objects.head(bucket.id, entry.key)
-            stream = await objects.read(bucket.id, version, 0, version.size)
-            found[entry.key.decode()] = b"".join([piece async for piece in stream]).decode()
+            found[entry.key.decode()] = (await get(self.node, bucket, entry.key)).decode()
         return found
 
     async def keys(self):

@@ -5,12 +5,12 @@ import random
 
 import pytest
 
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.folders import run as runs
 from garage_lite.core.workers.folders import tasks
-from tests.core.store.world import Bytes
 from tests.core.workers.folders.household import Household, problems, simulated, single_node
 from tests.disks.hung_node import faulty_host, hung_node
+from tests.objects import put
 from tests.sim.cases.scripted import BUCKET, VERSIONED
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
@@ -80,8 +80,7 @@ async def test_a_job_outlasts_a_hung_disk(monkeypatch, kind, path):
         for bucket in (BUCKET, VERSIONED):
             await h.store_bucket(bucket)
         for key in (b"a/1", b"a/2", b"a/3"):
-            request = PutRequest(VERSIONED, key, Bytes(content.encode()), sse_s3=True)
-            await box.node.objects.put(request)
+            await put(box.node, VERSIONED, key, content.encode(), sse_s3=True)
         await h.give("ann", "a/")
         to = BUCKET if kind == "away" else None
         job, go_on = await h.paused("move" if to else kind, "a/", "b/", to=to)
