@@ -23,6 +23,7 @@ from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.losses import LossRecord
 from garage_lite.core.health.disks import DiskRole
+from garage_lite.core.ids import BucketId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.peers import Cluster, NoPeers
@@ -56,9 +57,12 @@ from tests.core.lone_buckets import lone_buckets
 from tests.core.lone_keyring import lone_keyring
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk
+from tests.objects import Bytes, put
 
 HERE = node(1)
 TOKEN = "s3cr3t-admin-token"
+CHUNK_BYTES = 200_000
+"""The size of the reads from a request body."""
 
 
 @dataclass
@@ -87,6 +91,11 @@ class Lone:
         """Create a bucket and return its id."""
         made = await self.do("CreateBucket", {"globalAlias": name})
         return str(made["id"])
+
+    async def put(self, bucket_id: str, key: bytes, content: bytes) -> None:
+        row = self.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket_id)))
+        headers = (("content-type", "text/plain"),)
+        await put(self, row, key, Bytes(content, CHUNK_BYTES), headers=headers)
 
 
 async def serve_admin(context: AdminContext, address: str) -> HttpPort:

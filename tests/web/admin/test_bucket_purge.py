@@ -14,17 +14,17 @@ from garage_lite.core.model.object_lock.retention import (
     VersionLock,
     with_initial_lock,
 )
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers import bucket_jobs, bucket_purge
-from tests.web.admin.handlers.objects import Content
+from tests.objects import Bytes, put
+from tests.web.admin.conftest import CHUNK_BYTES
 from tests.web.admin.versioned_bucket import Versioned
 
 
 class Attacked(Versioned):
     async def write(self, writer, key, content=b"junk", lock=NO_LOCK):
         attributes = with_initial_lock(LwwMap(), lock)
-        request = PutRequest(self.row, key, Content(content), attributes=attributes, writer=writer)
-        await self.lone.objects.put(request)
+        body = Bytes(content, CHUNK_BYTES)
+        await put(self.lone, self.row, key, body, attributes=attributes, writer=writer)
 
     async def purge(self, after, operation="PurgeBucketWrites", **more):
         job = await self.do(operation, {"bucketId": self.hex, "after": after, **more})

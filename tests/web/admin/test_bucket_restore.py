@@ -16,13 +16,13 @@ from garage_lite.core.model.object_lock.configuration import DefaultRetention, L
 from garage_lite.core.store import copy
 from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers import bucket_jobs, bucket_restore
 from garage_lite.core.workers.runtime import job_files
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from tests.core.store.objects.customer_keys import KEY as CUSTOMER_KEY
+from tests.objects import Bytes, put
 from tests.waiting import until_async
-from tests.web.admin.handlers.objects import Content
+from tests.web.admin.conftest import CHUNK_BYTES
 from tests.web.admin.versioned_bucket import Versioned
 
 
@@ -267,7 +267,7 @@ async def test_encrypted_copies_share_their_blocks_if_all_nodes_can_read_them(
 ):
     monkeypatch.setattr(Keyring, "may_share_ciphertext", is_supported)
     objects, content = bucket.lone.objects, random.Random(0).randbytes(3 << 20)
-    first = await objects.put(PutRequest(bucket.row, b"k", Content(content), sse_s3=True))
+    first = await put(bucket.lone, bucket.row, b"k", Bytes(content, CHUNK_BYTES), sse_s3=True)
     for _ in range(2):  # The second restore copies a copy.
         source, then = await objects.head(bucket.id, b"k"), bucket.moment()
         await bucket.put(b"k", b"ransom")

@@ -23,7 +23,6 @@ from tests.core.layout.build import GB
 from tests.notifications.receiver import receiver
 from tests.web.admin.checked_calls import CHECKER, Answers, of
 from tests.web.admin.conftest import HERE, Lone
-from tests.web.admin.handlers.objects import put
 from tests.web.admin.listener import Port, port
 
 __all__ = ["port"]
@@ -325,7 +324,7 @@ async def _objects_and_deletions(answers: Answers, lone: Lone, bucket: str, key:
     for name in ("GetBucketVersionUsage", "EmptyBucket"):
         await answers.do(name, {"bucketId": bucket})
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})
-    await put(lone, bucket, b"k", bytes(1 << 20))
+    await lone.put(bucket, b"k", bytes(1 << 20))
     await answers.do("InspectObject", {"bucketId": bucket, "key": "k"})
     block = blake3(bytes(1 << 20)).hexdigest()
     assert (await answers.here("GetBlockInfo", {"blockHash": block}))["refcount"] == 1

@@ -5,12 +5,12 @@ from __future__ import annotations
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.web.admin.protocol.fields import format_date
+from tests.objects import Bytes, put
 from tests.waiting import until_async
 from tests.web.admin.checked_calls import Answers
-from tests.web.admin.handlers.objects import Content
+from tests.web.admin.conftest import CHUNK_BYTES
 
 
 class Versioned:
@@ -34,8 +34,8 @@ class Versioned:
 
     async def put(self, key, content, headers=(), tags=(), secret: CustomerKey | None = None):
         attributes = initial_attributes(from_document(tags))
-        request = PutRequest(self.row, key, Content(content), headers, secret, None, attributes)
-        await self.lone.objects.put(request)
+        options = {"headers": headers, "customer_key": secret, "attributes": attributes}
+        await put(self.lone, self.row, key, Bytes(content, CHUNK_BYTES), **options)
 
     async def delete(self, key):
         await self.lone.objects.delete(self.row, key)

@@ -13,16 +13,14 @@ from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
 from garage_lite.web.admin.handlers.blocks import purge_blocks
 from garage_lite.web.admin.protocol.context import AdminContext
 from tests.core.blocks_on_disk import named, noise
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import BUCKET, run_on
 from tests.sim.harness.cluster import Cluster
-from tests.web.admin.conftest import HERE, Lone
-from tests.web.admin.handlers.objects import Content, put
+from tests.web.admin.conftest import CHUNK_BYTES, HERE, Lone
 
 CONTENT = noise(1, 50_000)
 BLOCK = blake3(CONTENT).hexdigest()
@@ -36,11 +34,11 @@ async def error_of(lone: Lone, name: str, body: Any) -> str:
 async def used_twice(lone: Lone) -> str:
     """Store the same block in an object and in an upload part, and return the bucket id."""
     bucket = await lone.bucket()
-    await put(lone, bucket, b"key", CONTENT)
+    await lone.put(bucket, b"key", CONTENT)
     row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
     uploads = lone.context.uploads
     upload, _ = await uploads.create(CreateUploadRequest(row, b"parts", "GK0"))
-    await uploads.put_part(PartRequest(row, b"parts", upload, 1, Content(CONTENT)))
+    await uploads.put_part(PartRequest(row, b"parts", upload, 1, Bytes(CONTENT, CHUNK_BYTES)))
     return bucket
 
 
@@ -64,7 +62,7 @@ async def test_the_users_of_a_block_are_listed(lone: Lone) -> None:
 
 async def test_purging_a_block_takes_what_needs_it(lone: Lone) -> None:
     bucket = await used_twice(lone)
-    await put(lone, bucket, b"other", CONTENT[:40_000])
+    await lone.put(bucket, b"other", CONTENT[:40_000])
     assert await lone.here("PurgeBlocks", [BLOCK]) == {
         "blocksPurged": 1,
         "blockRefsPurged": 2,
@@ -94,7 +92,7 @@ async def test_a_block_of_a_locked_version_is_not_purged(lone: Lone) -> None:
     bucket = await used_twice(lone)
     default = DefaultRetention(LockMode.GOVERNANCE, days=1)
     await lone.context.buckets.set_object_lock(BucketId(bytes.fromhex(bucket)), default)
-    await put(lone, bucket, b"locked", CONTENT)
+    await lone.put(bucket, b"locked", CONTENT)
     assert "locked object 'locked'" in await error_of(lone, "PurgeBlocks", [BLOCK])
     assert (await lone.here("GetBlockInfo", {"blockHash": BLOCK}))["refcount"] == 3
 
@@ -105,16 +103,10 @@ def test_purging_in_a_cluster_leaves_what_other_objects_need() -> None:
 
     async def test(cluster: Cluster) -> None:
         async def write(key: bytes, content: bytes) -> None:
-            request = PutRequest(BUCKET, key, Bytes(content, chunk=1 << 20))
-            await cluster.nodes[0].run(lambda node: node.objects.put(request))
+            await cluster.nodes[0].run(put, BUCKET, key, Bytes(content, chunk=1 << 20))
 
         async def read(number: int, key: bytes) -> bytes:
-            async def whole(node: Node) -> bytes:
-                version = await node.objects.head(BUCKET.id, key)
-                stream = await node.objects.read(BUCKET.id, version, 0, version.size)
-                return b"".join([piece async for piece in stream])
-
-            return await cluster.nodes[number].run(whole)
+            return await cluster.nodes[number].run(get, BUCKET, key)
 
         async def lose(node: Node) -> None:
             await node.storage.blocks.store.files.delete(named(lost))

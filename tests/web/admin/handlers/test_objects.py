@@ -5,14 +5,13 @@ from __future__ import annotations
 from blake3 import blake3
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.multipart.service import CreateUploadRequest
+from tests.objects import begin_upload
 from tests.web.admin.conftest import Lone
-from tests.web.admin.handlers.objects import put
 
 
 async def test_a_small_object_is_inline(lone: Lone) -> None:
     bucket = await lone.bucket()
-    await put(lone, bucket, "né.txt".encode(), b"hello")
+    await lone.put(bucket, "né.txt".encode(), b"hello")
     found = await lone.do("InspectObject", {"bucketId": bucket, "key": "né.txt"})
     (version,) = found.pop("versions")
     assert found == {"bucketId": bucket, "key": "né.txt"}
@@ -33,7 +32,7 @@ async def test_a_small_object_is_inline(lone: Lone) -> None:
 async def test_a_bigger_one_has_blocks(lone: Lone) -> None:
     bucket = await lone.bucket()
     content = bytes(1 << 20) + b"x" * 500_000
-    await put(lone, bucket, b"big", content)
+    await lone.put(bucket, b"big", content)
     found = await lone.do("InspectObject", {"bucketId": bucket, "key": "big"})
     (version,) = found["versions"]
     assert not version["inline"] and version["size"] == len(content)
@@ -56,7 +55,7 @@ async def test_a_bigger_one_has_blocks(lone: Lone) -> None:
 async def test_an_open_upload_is_shown(lone: Lone) -> None:
     bucket = await lone.bucket()
     row = lone.context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket)))
-    upload_id, _ = await lone.context.uploads.create(CreateUploadRequest(row, b"big", "GKx"))
+    upload_id = await begin_upload(lone.context, row, b"big", "GKx")
     found = await lone.do("InspectObject", {"bucketId": bucket, "key": "big"})
     (version,) = found["versions"]
     assert version["uuid"] == upload_id.hex()
@@ -65,7 +64,7 @@ async def test_an_open_upload_is_shown(lone: Lone) -> None:
 
 async def test_what_is_not_there(lone: Lone) -> None:
     bucket = await lone.bucket()
-    await put(lone, bucket, b"key", b"x")
+    await lone.put(bucket, b"key", b"x")
     missing = await lone.refused("InspectObject", {"bucketId": bucket, "key": "ke"})
     assert (missing.code, missing.status) == ("NoSuchKey", 404)
     assert (await lone.refused("InspectObject", {"bucketId": bucket, "key": ""})).status == 400

@@ -15,7 +15,6 @@ from tests.sim.harness.loop import run
 from tests.stored_blocks import stored_blocks
 from tests.waiting import until_async
 from tests.web.admin.conftest import lone_node
-from tests.web.admin.handlers.objects import put
 from tests.web.admin.health.layouts import lay_out
 
 CONTENT = os.urandom(300_000)
@@ -50,7 +49,7 @@ async def check_blocks(lone):
 
 async def store_object(lone):
     await lay_out(lone, "z")
-    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.put(await lone.bucket(), b"a", CONTENT)
 
 
 @pytest.mark.parametrize("was_reported", [True, False])

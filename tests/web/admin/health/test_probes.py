@@ -20,7 +20,6 @@ from tests.core.net.mesh.mesh_world import full_mesh, nodes
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, Lone, lone, with_workers
-from tests.web.admin.handlers.objects import put
 
 __all__ = ["lone"]
 
@@ -83,7 +82,7 @@ async def test_metadata_that_can_not_be_read_are_noticed(lone: Lone, tmp_path: P
 
 async def test_a_lone_node_says_that_pieces_of_files_are_lost(lone: Lone) -> None:
     """The node has no peer to fetch the blocks from, so some objects cannot be read."""
-    await put(lone, await lone.bucket(), b"holiday.jpg", bytes(2 << 20))
+    await lone.put(await lone.bucket(), b"holiday.jpg", bytes(2 << 20))
     block = BlockHash(blake3(bytes(1 << 20)).digest())
     await lone.context.blocks.files.delete(block)
     assert await kinds(lone) == {}

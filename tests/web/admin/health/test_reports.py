@@ -33,7 +33,6 @@ from tests.core.net.mesh.mesh_world import nodes
 from tests.stored_blocks import Stored, stored_blocks
 from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, lone, metadata_volume
-from tests.web.admin.handlers.objects import put
 from tests.web.admin.handlers.peers import beside
 from tests.web.admin.health.layouts import lay_out
 
@@ -103,7 +102,7 @@ async def test_a_disk_whose_writes_fail(lone, monkeypatch):
 async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tmp_path):
     await lay_out(lone, "z")
     bucket = await lone.bucket()
-    await put(lone, bucket, b"a", CONTENT)
+    await lone.put(bucket, b"a", CONTENT)
     harm(stored_blocks(tmp_path / "data")[BLOCK])
     with pytest.raises(StorageFailed) as caught:
         await lone.context.storage.blocks.get(BLOCK)
@@ -113,7 +112,7 @@ async def test_a_read_that_finds_a_block_lost_is_reported_at_once(lone, harm, tm
     found = await lone.do("ListClusterTroubles")
     assert (found["safety"]["leastCopies"], found["safety"]["readable"]) == (0, False)
     assert found["resyncQueueLens"] == {HERE.hex(): 1}
-    await put(lone, bucket, b"b", CONTENT)
+    await lone.put(bucket, b"b", CONTENT)
     assert await verdicts(lone.context) == ALL_WELL, "storing the content again repairs it"
 
 
@@ -127,7 +126,7 @@ async def until_loss_is_checked(workers):
 @pytest.mark.tier("medium")
 async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
     await lay_out(lone, "z")
-    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.put(await lone.bucket(), b"a", CONTENT)
     stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
     workers = lone.context.workers
     workers.check_presence()
@@ -140,7 +139,7 @@ async def test_missing_blocks_are_found_after_a_start(lone, tmp_path):
 @pytest.mark.tier("slow")
 async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, tmp_path):
     await lay_out(lone, "z")
-    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.put(await lone.bucket(), b"a", CONTENT)
     stored_blocks(tmp_path / "data")[BLOCK].path.unlink()
     await lone.context.blocks.queue_resync(BLOCK)
     workers = lone.context.workers
@@ -154,7 +153,7 @@ async def test_missing_blocks_are_found_again_after_the_queue_is_cleared(lone, t
 
 async def test_a_check_that_is_under_way_starts_again(lone, monkeypatch):
     await lay_out(lone, "z")
-    await put(lone, await lone.bucket(), b"a", CONTENT)
+    await lone.put(await lone.bucket(), b"a", CONTENT)
     monkeypatch.setattr(presence, "BATCH_BLOCKS", 1)
     workers = lone.context.workers
     workers.check_presence()
@@ -269,7 +268,7 @@ async def test_a_disk_without_room_for_a_block_does_not_take_writes(lone, room, 
     (directory,) = lone.context.blocks.files.directories
     monkeypatch.setattr(directory, "has_room", lambda size: size <= room)
     with pytest.raises(DiskFull):
-        await put(lone, await lone.bucket(), b"a", os.urandom(BLOCK_BYTES))
+        await lone.put(await lone.bucket(), b"a", os.urandom(BLOCK_BYTES))
     found = await lone.do("ListClusterTroubles")
     assert [each["kind"] for each in found["troubles"]] == ["disk_full"]
     assert not found["safety"]["writable"]

@@ -12,7 +12,6 @@ from garage_lite.web.admin.handlers import health_probes as probes
 from garage_lite.web.s3.protocol.responses import HttpResponse, attach_content
 from tests.waiting import until_async
 from tests.web.admin.conftest import HERE, lone
-from tests.web.admin.handlers.objects import put
 from tests.web.admin.health.layouts import lay_out
 
 __all__ = ["lone"]
@@ -22,7 +21,7 @@ __all__ = ["lone"]
 async def test_an_object_without_content_stays_a_problem(lone, size, table):
     await lay_out(lone, "z")
     name, context = await lone.bucket(), lone.context
-    await put(lone, name, b"a", bytes(size))
+    await lone.put(name, b"a", bytes(size))
     bucket, objects, losses = bytes.fromhex(name), lone.objects, context.workers.losses
     version = await objects.head(bucket, b"a")
     await context.metadata.drop_partition(table, bucket[0])
@@ -39,7 +38,7 @@ async def test_an_object_without_content_stays_a_problem(lone, size, table):
     assert [each.rpartition("/")[2] for each in trouble["detail"]["objects"]] == ["a"]
     assert not found["safety"]["readable"]
 
-    await put(lone, name, b"a", b"new")
+    await lone.put(name, b"a", b"new")
     with pytest.raises(ContentGone):
         await attach_content(HttpResponse(200, []), objects, bucket, b"a", version, 0, size)
     assert (await lone.do("ListClusterTroubles"))["safety"]["readable"]
