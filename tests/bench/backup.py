@@ -29,13 +29,12 @@ from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.report import AnonymousPeak, Processes
 from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.processes import process_cluster
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.process import PROGRAM, NodeProcess, free_ports
 from tests.waiting import until
 
@@ -72,7 +71,7 @@ def fill(node, numbers, size, files=None):
     async def put_some(running, bucket):
         for number in numbers:
             name, content = key_of(number), os.urandom(size)
-            await running.objects.put(PutRequest(bucket, name.encode(), Bytes(content)))
+            await put(running, bucket, name, content)
             if files is not None:
                 (files / name).parent.mkdir(parents=True, exist_ok=True)
                 (files / name).write_bytes(content)

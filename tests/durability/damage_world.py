@@ -30,8 +30,6 @@ from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.server.admin_context import admin_context
@@ -43,7 +41,7 @@ from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload, put, put_part
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
 from tests.sim.harness.cluster import CAPACITY, LOG_FILE_BYTES, Cluster, SimNode
 from tests.sim.harness.files import SimFiles
@@ -327,16 +325,15 @@ class Writer:
     async def put(self, bucket: str, key: str, size: int, *, slow=False, **options) -> None:
         content = self._random.randbytes(size)
         body = _SlowBody(content, self.flush) if slow else Bytes(content, BLOCK_BYTES)
-        request = PutRequest(self.bucket(bucket), key.encode(), body, **options)
-        version = await self._node.objects.put(request)
-        self.objects[Name(request.bucket.id, request.key, version.version_id)] = content
+        target = self.bucket(bucket)
+        version = await put(self._node, target, key, body, **options)
+        self.objects[Name(target.id, key.encode(), version.version_id)] = content
 
     async def begin_upload(self, bucket: str, key: str, **options):
         target, content = self.bucket(bucket), self._random.randbytes(3 * BLOCK_BYTES)
-        uploads = self._node.uploads
-        upload, _ = await uploads.create(CreateUploadRequest(target, key.encode(), "GK", **options))
-        part = await uploads.put_part(PartRequest(target, key.encode(), upload, 1, Bytes(content)))
-        return target.id, key.encode(), upload, part.etag_text, content
+        upload = await begin_upload(self._node, target, key, **options)
+        part = await put_part(self._node, target, key, upload, 1, content)
+        return target.id, key.encode(), upload, part.etag, content
 
     @contextlib.asynccontextmanager
     async def uploading(self, bucket: str, name: str, **options) -> AsyncIterator[None]:

@@ -3,10 +3,9 @@
 import asyncio
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.sources.running import node_source
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, ignore
 from tests.sim.harness.cluster import Cluster, SimNode
 
@@ -18,14 +17,14 @@ async def started(**options):
     return cluster
 
 
-async def put(machine: SimNode, bucket="photos", **objects):
+async def change_objects(machine: SimNode, bucket="photos", **objects):
     async def work(node):
         found = await node.catalog.find(bucket)
         for key, data in objects.items():
             if data is None:
                 await node.objects.delete(found, key.encode())
             else:
-                await node.objects.put(PutRequest(found, key.encode(), Bytes(data)))
+                await put(node, found, key, data)
 
     await machine.run(work)
 

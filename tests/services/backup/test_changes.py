@@ -21,12 +21,12 @@ from garage_lite.services.backup.repository import keys, pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.sources import source
+from tests.objects import get_or_none, put
 from tests.services.backup import cluster_world
 from tests.services.backup.packs import Offsite, pack_with
 from tests.services.backup.round_trip import restored, simulated
-from tests.services.backup.varied_data import MEDIUM, begin_upload, complete, put, write_varied
+from tests.services.backup.varied_data import MEDIUM, complete, upload_part_twice, write_varied
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, LOCATION, SimHost, content, ignore
-from tests.sim.cases.contents import content_of
 
 
 @pytest.fixture
@@ -84,7 +84,9 @@ async def change_something(node, chance, uploads):
             tags = [["number", str(chance.random())]]
             await node.objects.set_attribute(bucket.id, key.encode(), None, "tags", tags)
         elif kind == 7:
-            uploads.append((key.encode(), *await begin_upload(node, key.encode(), data + b".")))
+            uploads.append(
+                (key.encode(), *await upload_part_twice(node, key.encode(), data + b"."))
+            )
         elif kind == 8 and uploads:
             await complete(node, *uploads.pop(0))
         elif name == "history":
@@ -229,4 +231,4 @@ async def test_what_a_first_backup_has_sent_is_indexed_and_can_be_restored(monke
     async with other.running() as node:
         bucket = await node.bucket()
         for key in list(objects)[:12]:
-            assert await content_of(node.node, bucket, key.encode()) == objects[key]
+            assert await get_or_none(node.node, bucket, key.encode()) == objects[key]

@@ -16,19 +16,18 @@ from garage_lite.core.model.object_lock.configuration import DefaultRetention, L
 from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
 from garage_lite.core.model.vault import VAULT_RULE
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.multipart.complete import CompletedPart
+from garage_lite.core.store.multipart.service import PartRequest
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.sources import cluster as cluster_source
-from tests.core.store.world import Bytes
-from tests.services.backup.cluster_world import back_up, host_of, new_node, put, started
+from tests.objects import Bytes, get_or_none, open_upload, put, put_multipart
+from tests.services.backup.cluster_world import back_up, change_objects, host_of, new_node, started
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
 from tests.services.backup.world import content
-from tests.sim.cases.contents import content_of
 from tests.sim.harness.cluster import SimNode
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.network import LinkConditions
@@ -65,18 +64,7 @@ async def everything(node):
     return found
 
 
-async def upload(node, key, bodies, **options):
-    """Begin a multipart upload, and return the request that completes it."""
-    bucket = await node.catalog.find("photos")
-    name, _ = await node.uploads.create(CreateUploadRequest(bucket, key, "GK", **options))
-    claims = []
-    for number, body in enumerate(bodies, 1):
-        part = await node.uploads.put_part(PartRequest(bucket, key, name, number, Bytes(body)))
-        claims.append(CompletedPart(number, part.etag_text))
-    return CompleteRequest(bucket, key, name, tuple(claims))
-
-
-async def fill(node):
+async def write_everything(node):
     """Write some of everything. Return the request that completes the open upload."""
     photos = await node.catalog.find("photos")
     await node.buckets.set_versioning(
@@ -89,21 +77,21 @@ async def fill(node):
     for name in ("photos", "old", "vault"):
         bucket = await node.catalog.find(name)
         for body in (content(1), b"x" * 1000, b"tiny", content(2)):
-            await node.objects.put(PutRequest(bucket, b"often", Bytes(body)))
-        await node.objects.put(PutRequest(bucket, b"gone", Bytes(content(3))))
+            await put(node, bucket, b"often", body)
+        await put(node, bucket, b"gone", content(3))
         await node.objects.delete(bucket, b"gone")
     for key, options in {
         b"sse-s3": {"sse_s3": True},
         b"sse-c": {"customer_key": CUSTOMER_KEY},
         b"if": {"guard": WriteCondition(if_none_match="*"), "headers": (("x-amz-meta-a", "b"),)},
     }.items():
-        await node.objects.put(PutRequest(photos, key, Bytes(content(4)), **options))
-    await node.uploads.complete(await upload(node, b"parts", [content(5)], sse_s3=True))
+        await put(node, photos, key, content(4), **options)
+    await put_multipart(node, "photos", b"parts", content(5), sse_s3=True)
     await node.k2v.insert(
         photos.id,
         [Insert(b"0", b"s", b"v"), Insert(b"1", b"s", content(6)), Insert(b"2", b"s", None)],
     )
-    return await upload(node, b"open", [content(7)], sse_s3=True)
+    return await open_upload(node, "photos", b"open", content(7), sse_s3=True)
 
 
 @pytest.mark.parametrize("reader", [0, 4], ids=["member", "node without a role"])
@@ -111,7 +99,7 @@ async def fill(node):
 async def test_everything_is_restored_onto_one_node_although_a_node_was_down(reader):
     cluster = await started(nodes=4, spare=1)
     await cluster.nodes[0].stop()
-    completion = await cluster.nodes[1].run(fill)
+    completion = await cluster.nodes[1].run(write_everything)
     expected = await cluster.nodes[1].run(everything)
     await cluster.nodes[0].start()  # It has missed every write.
     await asyncio.sleep(5)
@@ -124,7 +112,7 @@ async def test_everything_is_restored_onto_one_node_although_a_node_was_down(rea
         node = running.node
         assert await everything(node) == expected
         await node.uploads.complete(completion)
-        assert await content_of(node, expected["photos"], b"open") == content(7)
+        assert await get_or_none(node, expected["photos"], b"open") == content(7)
         locked = next(key for key in expected if key[:2] == ("vault", b"often"))
         with pytest.raises(ObjectLocked):
             await node.objects.delete(expected["vault"], *locked[1:])
@@ -138,11 +126,11 @@ async def test_everything_is_restored_onto_one_node_although_a_node_was_down(rea
 async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(moment, is_one_down):
     cluster = await started(spare=1)
     writer, reader = cluster.nodes[0], cluster.nodes[3]
-    await put(writer, **OBJECTS, kept=content(8), tiny=b"1")
+    await change_objects(writer, **OBJECTS, kept=content(8), tiny=b"1")
     changes = {"a": content(3), "b": None, "small": content(4), "text": b"y" * 999, "tiny": None}
 
     async def change():
-        await put(writer, **changes)
+        await change_objects(writer, **changes)
         await fast_forward(PAST_DELETION)
         assert not writer.running.storage.blocks.store.files.has(first_block(OBJECTS["a"]))
         if is_one_down:
@@ -167,15 +155,15 @@ async def test_an_object_that_changes_during_the_run_has_its_old_or_new_state(mo
 async def test_versions_uploads_and_multipart_objects_are_read_again(moment):
     cluster = await started()
     writer = cluster.nodes[1]
-    completion = await writer.run(fill)
-    await put(writer, "old", often=content(11))
-    await put(writer, "old", often=content(12))
+    completion = await writer.run(write_everything)
+    await change_objects(writer, "old", often=content(11))
+    await change_objects(writer, "old", often=content(12))
 
     async def change(node):
         old = await node.catalog.find("old")
         entries = (await node.listing.versions(old.id, prefix=b"often")).entries
         await node.objects.delete(old, b"often", entries[1].version_id)
-        await node.uploads.complete(await upload(node, b"parts", [content(13)]))
+        await put_multipart(node, "photos", b"parts", content(13))
         part = PartRequest(completion.bucket, b"open", completion.upload_id, 1, Bytes(content(14)))
         replaced = await node.uploads.put_part(part)
         await node.uploads.complete(
@@ -194,11 +182,13 @@ async def test_keys_that_are_overwritten_all_the_time_are_never_missed(monkeypat
     monkeypatch.setattr(cluster_source, "PAGE_ROWS", 2)
     cluster = await started(link_conditions=LinkConditions(delay=0.01, jitter=0.01))
     keys = [f"key{number}" for number in range(4)]
-    await put(cluster.nodes[1], **{key: f"{key} 0".encode() for key in keys})
+    await change_objects(cluster.nodes[1], **{key: f"{key} 0".encode() for key in keys})
 
     async def overwrite():
         for count in range(1, 10_000):
-            await put(cluster.nodes[1], **{key: f"{key} {count}".encode() for key in keys})
+            await change_objects(
+                cluster.nodes[1], **{key: f"{key} {count}".encode() for key in keys}
+            )
 
     async with in_background(overwrite()):
         assert (await back_up(cluster.nodes[0])).generation.problems == []
@@ -212,15 +202,15 @@ async def test_objects_that_are_moved_during_the_run_are_kept(moment):
     """The copies get new blocks, as they do in an encrypted bucket."""
     cluster = await started()
     writer = cluster.nodes[1]
-    await put(writer, x=content(1), y=content(2), z=content(3), taken=b"replaced")
+    await change_objects(writer, x=content(1), y=content(2), z=content(3), taken=b"replaced")
 
     async def move(node):
         await node.buckets.create(global_alias="archive")
         places = ("photos", b"a"), ("photos", b"taken"), ("archive", b"z")
         for seed, (name, key) in enumerate(places, 1):
             bucket = await node.catalog.find(name)
-            await node.objects.put(PutRequest(bucket, key, Bytes(content(seed)), sse_s3=True))
-        await put(writer, x=None, y=None, z=None)
+            await put(node, bucket, key, content(seed), sse_s3=True)
+        await change_objects(writer, x=None, y=None, z=None)
         await fast_forward(PAST_DELETION)
 
     created = await back_up(cluster.nodes[0], {moment: lambda: writer.run(move)})
@@ -228,7 +218,7 @@ async def test_objects_that_are_moved_during_the_run_are_kept(moment):
     async with (await new_node(cluster.nodes[0])).running() as running:
         assert await running.objects() == {"a": content(1), "taken": content(2)}
         archive = await running.node.catalog.find("archive")
-        assert await content_of(running.node, archive, b"z") == content(3)
+        assert await get_or_none(running.node, archive, b"z") == content(3)
 
 
 @simulated
@@ -236,7 +226,7 @@ async def test_an_object_that_is_renamed_into_a_scanned_page_is_kept(monkeypatch
     monkeypatch.setattr(cluster_source, "PAGE_ROWS", 2)
     cluster = await started()
     others = dict.fromkeys("bcde", b"stays")
-    await put(cluster.nodes[1], **others, z=b"moves")
+    await change_objects(cluster.nodes[1], **others, z=b"moves")
     renames = [{"a": b"moves", "z": None}]
 
     def prepare(source):
@@ -245,7 +235,7 @@ async def test_an_object_that_is_renamed_into_a_scanned_page_is_kept(monkeypatch
         async def rename_after_first_page(start, end):
             page = await rows(start, end)
             if start[0] == Table.OBJECT and renames:
-                await put(cluster.nodes[1], **renames.pop())
+                await change_objects(cluster.nodes[1], **renames.pop())
             return page
 
         source.rows = rename_after_first_page
@@ -257,12 +247,12 @@ async def test_an_object_that_is_renamed_into_a_scanned_page_is_kept(monkeypatch
 @simulated
 async def test_an_object_that_never_stays_long_enough_is_named():
     cluster = await started()
-    await put(cluster.nodes[1], a=content(0))
+    await change_objects(cluster.nodes[1], a=content(0))
     seeds = iter(range(1, 100))
 
     def prepare(source):
         async def vanished(blocks):
-            await put(cluster.nodes[1], a=content(next(seeds)))
+            await change_objects(cluster.nodes[1], a=content(next(seeds)))
             return [None] * len(blocks)
 
         source.blocks = vanished
@@ -278,7 +268,7 @@ async def test_an_object_that_never_stays_long_enough_is_named():
 async def test_an_upload_that_is_completed_during_the_run_is_there_once(moment):
     cluster = await started()
     writer = cluster.nodes[1]
-    completion = await writer.run(lambda node: upload(node, b"k", [content(1)]))
+    completion = await writer.run(lambda node: open_upload(node, "photos", b"k", content(1)))
     action = {moment: lambda: writer.run(lambda node: node.uploads.complete(completion))}
     assert (await back_up(cluster.nodes[0], action)).generation.problems == []
     async with (await new_node(cluster.nodes[0])).running() as running:
@@ -294,16 +284,16 @@ async def test_buckets_that_change_during_the_run_match_their_objects():
     cluster = await started()
     writer = cluster.nodes[1]
     doomed = await writer.run(lambda node: node.buckets.create(global_alias="doomed"))
-    await put(writer, "doomed", a=content(1))
-    await put(writer, a=content(2))
+    await change_objects(writer, "doomed", a=content(1))
+    await change_objects(writer, a=content(2))
 
     async def enable_versioning():
         photos = await writer.run(lambda node: node.catalog.find("photos"))
         await writer.run(lambda node: node.buckets.set_versioning(photos.id, Versioning.ENABLED))
-        await put(writer, a=content(3))
+        await change_objects(writer, a=content(3))
 
     async def delete_bucket():
-        await put(writer, "doomed", a=None)
+        await change_objects(writer, "doomed", a=None)
         await writer.run(lambda node: node.buckets.delete(doomed))
 
     actions = {Table.OBJECT: enable_versioning, "blocks": delete_bucket}
@@ -319,7 +309,7 @@ async def test_buckets_that_change_during_the_run_match_their_objects():
 @simulated
 async def test_the_run_follows_the_data_to_other_nodes(moment):
     cluster = await started(nodes=2, copies=2, spare=2)
-    await put(cluster.nodes[0], **OBJECTS)
+    await change_objects(cluster.nodes[0], **OBJECTS)
 
     async def move():
         await cluster.change_layout(1, [2, 3])
@@ -338,7 +328,7 @@ async def test_a_weaker_mode_reads_enough_replicas_or_says_that_it_cannot(mode):
     await asyncio.sleep(1)
     cluster.isolate([0])
     await asyncio.sleep(30)
-    await put(cluster.nodes[1], **OBJECTS)
+    await change_objects(cluster.nodes[1], **OBJECTS)
     (problem,) = (await back_up(reader)).generation.problems
     assert f"every acknowledged write in the consistency mode {mode}" in problem
     cluster.network.heal()
@@ -351,7 +341,7 @@ async def test_a_weaker_mode_reads_enough_replicas_or_says_that_it_cannot(mode):
 async def test_a_run_outlasts_a_short_outage_and_fails_in_a_long_one():
     cluster = await started()
     reader = cluster.nodes[0]
-    await put(reader, **OBJECTS)
+    await change_objects(reader, **OBJECTS)
 
     async def isolate():
         cluster.isolate([0])
@@ -361,7 +351,7 @@ async def test_a_run_outlasts_a_short_outage_and_fails_in_a_long_one():
         cluster.loop.call_later(15, cluster.network.heal)
 
     assert (await back_up(reader, {Table.OBJECT: interrupt})).generation.is_complete
-    await put(reader, c=content(5))
+    await change_objects(reader, c=content(5))
     with pytest.raises(BackupFailed, match=r"metadata can't be read.*garage-lite status"):
         await back_up(reader, {Table.PAGE: isolate})
     assert await objects_in(reader) == OBJECTS
@@ -371,9 +361,9 @@ async def test_a_run_outlasts_a_short_outage_and_fails_in_a_long_one():
 async def test_what_every_node_has_lost_is_named_unless_the_backup_has_it():
     cluster = await started()
     reader = cluster.nodes[0]
-    await put(reader, b=OBJECTS["b"])
+    await change_objects(reader, b=OBJECTS["b"])
     await back_up(reader)
-    await put(reader, a=content(3), small=b"inline", c=content(4))
+    await change_objects(reader, a=content(3), small=b"inline", c=content(4))
     await asyncio.sleep(5)
 
     async def lose(node):
@@ -411,12 +401,12 @@ async def test_an_unaccepted_loss_of_the_node_makes_the_run_incomplete():
 async def test_a_backup_continues_when_its_node_grows_and_on_another_member():
     cluster = await started(nodes=1, copies=1, spare=1)
     first, second = cluster.nodes
-    await put(first, **OBJECTS)
+    await change_objects(first, **OBJECTS)
     assert (await back_up(first)).generation.members == []
     await cluster.change_layout(0, [0, 1])
     await asyncio.sleep(30)
     assert (await back_up(first)).copied_blocks == 0
-    await put(first, c=content(3))
+    await change_objects(first, c=content(3))
     for path, data in host_of(first).contents("/usb").items():
         host_of(second).write(path, data)
     created = await back_up(second)
@@ -431,7 +421,7 @@ async def test_a_backup_continues_when_its_node_grows_and_on_another_member():
 @simulated
 async def test_distant_nodes_are_asked_for_many_blocks_at_once():
     cluster = await started(spare=1)
-    await put(cluster.nodes[0], large=content(1, 160))
+    await change_objects(cluster.nodes[0], large=content(1, 160))
     cluster.network.link_conditions = LinkConditions(delay=0.1, jitter=0)
     times = []
 

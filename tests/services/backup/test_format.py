@@ -7,27 +7,15 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
-from tests.core.store.world import Bytes
+from tests.objects import put_multipart
 from tests.services.backup.independent_reader import Reader
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
 
 PLAIN, ENCRYPTED = Location(FOLDER), Location(FOLDER, "lamp füße", encrypt=True)
-
-
-async def upload(running, key, *parts):
-    bucket, uploads = await running.bucket(), running.node.uploads
-    name, _ = await uploads.create(CreateUploadRequest(bucket, key, "GK"))
-    completed = []
-    for number, data in enumerate(parts, 1):
-        part = await uploads.put_part(PartRequest(bucket, key, name, number, Bytes(data)))
-        completed.append(CompletedPart(number, part.etag_text))
-    await uploads.complete(CompleteRequest(bucket, key, name, completed))
 
 
 def files_of(host):
@@ -52,7 +40,7 @@ async def test_a_reader_that_follows_the_manual_restores_every_kind_of_object(lo
     async with host.running() as node:
         await node.node.buckets.set_versioning((await node.bucket()).id, Versioning.ENABLED)
         await node.put(**first)
-        await upload(node, b"parts", *parts)
+        await put_multipart(node.node, await node.bucket(), b"parts", *parts)
         await node.back_up(path=location)
         await node.put(text=b"replaced")
         await node.delete("deleted")

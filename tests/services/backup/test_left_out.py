@@ -6,14 +6,13 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import BackupRecord, GoodBackup, ScheduleOptions
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.services.backup.files.browsing import list_folder
 from garage_lite.services.backup.files.export_source import backup_source
 from garage_lite.services.backup.left_out import BucketChanges, Named, choose, left_out_of
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.export.source import ExportFailed
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import run_all, serving
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
@@ -26,7 +25,7 @@ BUCKETS = [Named(b"a" * 32, ["one"], ["x"]), Named(b"b" * 32, [], ["x", "mine"])
 async def add_bucket(node, name):
     await node.node.buckets.create(global_alias=name)
     bucket = node.node.catalog.resolve(name)
-    await node.node.objects.put(PutRequest(bucket, b"film", Bytes(content(name))))
+    await put(node.node, bucket, b"film", content(name))
     return bucket.id
 
 

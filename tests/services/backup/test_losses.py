@@ -43,7 +43,7 @@ async def back_up(host, is_running, path=FOLDER):
         return await create(host, source, located(path), ignore, retention=ONLY_THE_LAST)
 
 
-async def put(host, **objects):
+async def start_and_put(host, **objects):
     async with host.running() as node:
         await node.put(**objects)
 
@@ -60,7 +60,7 @@ async def lose_an_object(host, kind=LossKind.ROWS_LOST):
 
 
 async def check_kept_until_accepted(host, is_running, expected):
-    await put(host, **NEW)
+    await start_and_put(host, **NEW)
     for _ in range(2):
         (problem,) = (await back_up(host, is_running)).generation.problems
         assert "garage-lite loss accept" in problem
@@ -126,11 +126,11 @@ async def test_a_loss_that_is_accepted_before_the_next_run_is_not_raised_again()
 @simulated
 async def test_an_older_backup_although_the_node_has_written_much_since(is_running):
     host = await backed_up()
-    await put(host, later=content(5))
+    await start_and_put(host, later=content(5))
     await back_up(host, is_running, "/usb/newer")
     other = host.new_machine()
     await other.restore()
-    await put(other, **{f"filler{number}": b"x" for number in range(50)})
+    await start_and_put(other, **{f"filler{number}": b"x" for number in range(50)})
     assert (await back_up(other, is_running)).generation.is_complete
     for path in other.contents(FOLDER):
         other.files.remove(path)
@@ -155,7 +155,7 @@ async def test_restoring_the_incomplete_backup_brings_its_loss_along():
 async def test_restoring_the_complete_backup_does_not_cost_the_newer_incomplete_one():
     host = await backed_up()
     await lose_an_object(host)
-    await put(host, **NEW)
+    await start_and_put(host, **NEW)
     await back_up(host, True)
     other = host.new_machine()
     await other.restore(last_complete=True)
@@ -173,7 +173,7 @@ async def test_a_complete_backup_that_cannot_be_read_for_a_while_is_kept():
     host = await backed_up()
     piece = await host.pack_of(bytes.fromhex((await host.root()).generations[0].manifest[0]))
     await lose_an_object(host)
-    await put(host, **NEW)
+    await start_and_put(host, **NEW)
     host.files.rename(piece, "/usb/unreadable")
     await back_up(host, True)
     host.files.rename("/usb/unreadable", piece)
@@ -255,7 +255,7 @@ async def test_a_rescue_copy_changes_nothing_of_the_node_that_is_set_up(is_appli
     if is_appliance:
         host.write(f"/node/meta/{SETUP_NAME}", b"{}")
         host.write(f"/node/{SETUP_NAME}", b"{}")
-    await put(host, **OBJECTS)
+    await start_and_put(host, **OBJECTS)
     await back_up(host, True)
     before = host.contents()
     wanted = Destination(CONFIG_FILE, "/rescue", may_leave_config=True)

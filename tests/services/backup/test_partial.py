@@ -19,8 +19,9 @@ from garage_lite.services.backup.repository.pack import path_of
 from garage_lite.services.backup.restore import run as restore
 from garage_lite.services.backup.restore.run import DataMissing
 from garage_lite.services.export.source import Unreadable, entries
+from tests.objects import put
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.varied_data import doctor, put, read, rows_of, write_varied
+from tests.services.backup.varied_data import doctor, read, rows_of, write_varied
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
 
 REPORT = "/node/meta/restore-report.txt"

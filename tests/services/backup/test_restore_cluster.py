@@ -26,13 +26,13 @@ from garage_lite.services.backup.restore.destination import (
 )
 from garage_lite.services.backup.sources.running import node_source
 from tests.cluster.processes import process_cluster
+from tests.objects import put
 from tests.services.backup.machine import SECONDS_MAX, command
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import (
     check_varied,
     continue_varied,
     doctor,
-    put,
     read,
     write_varied,
 )

@@ -11,7 +11,7 @@ from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.retention import Retention
-from tests.core.store.world import Bytes
+from tests.objects import Bytes
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     DAY,

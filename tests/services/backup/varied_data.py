@@ -11,11 +11,9 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.server.doctor import OfflineNode, examine_node
-from tests.core.store.world import Bytes
+from tests.objects import begin_upload, get, put, put_part
 from tests.services.backup.world import content
 
 SECRET = b"k" * 32
@@ -54,17 +52,10 @@ def doctor(host):
     return examine_node(node, False).findings
 
 
-async def put(node, name, key, data, **options):
-    bucket = await node.catalog.find(name)
-    return await node.objects.put(PutRequest(bucket, key.encode(), Bytes(data), **options))
-
-
-async def begin_upload(node, key, data):
-    bucket = await node.catalog.find("files")
-    upload, _ = await node.uploads.create(CreateUploadRequest(bucket, key, "GK"))
-    for body in (content(16), data):
-        part = await node.uploads.put_part(PartRequest(bucket, key, upload, 1, Bytes(body)))
-    return upload, CompletedPart(1, part.etag_text)
+async def upload_part_twice(node, key, data):
+    upload = await begin_upload(node, "files", key)
+    await put_part(node, "files", key, upload, 1, content(16))
+    return upload, await put_part(node, "files", key, upload, 1, data)
 
 
 async def complete(node, key, upload, part):
@@ -84,8 +75,8 @@ async def write_varied(node):
         await put(node, "files", key, data, sse_s3=True)
     await put(node, "files", "sse-c", FILES["sse-c"], customer_key=CUSTOMER_KEY)
     await node.objects.set_attribute(files.id, b"blocks", None, "tags", [["color", "blue"]])
-    await complete(node, b"parts", *await begin_upload(node, b"parts", FILES["parts"]))
-    upload, part = await begin_upload(node, b"open", content(18))
+    await complete(node, b"parts", *await upload_part_twice(node, b"parts", FILES["parts"]))
+    upload, part = await upload_part_twice(node, b"open", content(18))
 
     await put(node, "history", "k", VERSIONS[0])
     await node.buckets.set_versioning(history.id, Versioning.ENABLED)
@@ -102,11 +93,7 @@ async def write_varied(node):
 
 
 async def read(node, name, key, version_id=None):
-    bucket = await node.catalog.find(name)
-    version = await node.objects.head(bucket.id, key.encode(), version_id)
-    customer_key = CUSTOMER_KEY if key == "sse-c" else None
-    stream = await node.objects.read(bucket.id, version, 0, version.size, customer_key)
-    return b"".join([piece async for piece in stream])
+    return await get(node, name, key, version_id, CUSTOMER_KEY if key == "sse-c" else None)
 
 
 async def check_varied(node, written):

@@ -14,7 +14,6 @@ from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.check.verify import verify
 from garage_lite.services.backup.create.run import create
@@ -25,8 +24,7 @@ from garage_lite.services.backup.repository.pack import path_of
 from garage_lite.services.backup.restore.destination import Destination
 from garage_lite.services.backup.restore.run import restore
 from garage_lite.services.backup.service import BackupService
-from tests.core.store.world import Bytes
-from tests.sim.cases.contents import content_of
+from tests.objects import get_or_none, put
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
 
@@ -204,7 +202,7 @@ class Running:
     async def put(self, **objects):
         bucket = await self.bucket()
         for key, data in objects.items():
-            await self.node.objects.put(PutRequest(bucket, key.encode(), Bytes(data)))
+            await put(self.node, bucket, key, data)
 
     async def delete(self, key):
         await self.node.objects.delete(await self.bucket(), key.encode())
@@ -212,7 +210,7 @@ class Running:
     async def objects(self):
         bucket = await self.bucket()
         entries = (await self.node.listing.objects(bucket.id)).entries
-        return {e.key.decode(): await content_of(self.node, bucket, e.key) for e in entries}
+        return {e.key.decode(): await get_or_none(self.node, bucket, e.key) for e in entries}
 
     async def back_up(self, report=ignore, path=FOLDER, **options):
         async with self.service.source(located(path).address) as source:

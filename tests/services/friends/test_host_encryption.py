@@ -4,7 +4,6 @@ import os
 
 import pytest
 
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.objects.sse_s3 import (
     DOCUMENT,
     NEW_BUCKETS_SETTING,
@@ -13,6 +12,7 @@ from garage_lite.core.store.objects.sse_s3 import (
 )
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from garage_lite.services.friends.hosting import _Body
+from tests.objects import put
 from tests.services.friends.boxes import pack_name
 
 pytestmark = pytest.mark.tier("medium")
@@ -36,7 +36,7 @@ async def test_only_files_of_an_older_release_need_the_key_and_the_guest_is_told
         yield content
 
     body = _Body(len(content), pieces())
-    await host.node.objects.put(PutRequest(files.bucket, pack_name(0).encode(), body))
+    await put(host.node, files.bucket, pack_name(0), body)
     await guest.backend().write(pack_name(1), [content])
     assert await guest.backend().read(pack_name(0), 0, 5000) == content
     path = host.node.storage.keyring.path

@@ -80,7 +80,7 @@ async def w(tmp_path, monkeypatch):
         yield w
 
 
-async def put(w, setting, body):
+async def put_setting(w, setting, body):
     body = body if isinstance(body, bytes) else body.encode()
     answer = await w.call("PUT", "/bucket", f"{setting}=", body=body, headers=content_md5(body))
     assert answer.status == 200, answer.body
@@ -92,10 +92,10 @@ async def rules(w):
 
 @pytest.mark.tier("medium")
 async def test_the_rule_is_added_once_when_versioning_is_turned_on(w):
-    await put(w, "lifecycle", configuration(rule("other/", expiry(400))))
+    await put_setting(w, "lifecycle", configuration(rule("other/", expiry(400))))
     before = await rules(w)
     assert await expire_old_versions(w.location, w.clock) is None
-    await put(w, "versioning", ENABLED)
+    await put_setting(w, "versioning", ENABLED)
     for _ in range(2):
         assert await expire_old_versions(w.location, w.clock) == OldVersions(30)
     assert w.proxy.count("PUT", "lifecycle") == 1
@@ -108,7 +108,7 @@ async def test_the_rule_is_added_once_when_versioning_is_turned_on(w):
 
 @pytest.mark.tier("medium")
 async def test_a_key_that_may_not_ask_is_told_the_rule(w):
-    await put(w, "versioning", ENABLED)
+    await put_setting(w, "versioning", ENABLED)
     await back_up(Host(), blocks(2), w.location)
     for setting in ("versioning", "lifecycle", "object-lock"):
         w.proxy.inject(faults.s3_error(403, "AccessDenied"), target=setting, times=ALWAYS)
@@ -116,7 +116,7 @@ async def test_a_key_that_may_not_ask_is_told_the_rule(w):
     assert "denies access" in found.problem
     assert w.proxy.count("PUT", "lifecycle") == 0
     w.proxy.heal()
-    await put(w, "lifecycle", configuration(found.rule))
+    await put_setting(w, "lifecycle", configuration(found.rule))
     assert await expire_old_versions(w.location, w.clock) == OldVersions(30)
     w.proxy.inject(faults.s3_error(500, "InternalError"), target="lifecycle")
     with pytest.raises(BackupFailed, match="can't be checked"):
@@ -125,10 +125,12 @@ async def test_a_key_that_may_not_ask_is_told_the_rule(w):
 
 @pytest.mark.tier("medium")
 async def test_the_rule_outlasts_a_lock_and_spares_other_objects(w):
-    await put(w, "versioning", ENABLED)
+    await put_setting(w, "versioning", ENABLED)
     retention = "<DefaultRetention><Mode>GOVERNANCE</Mode><Days>90</Days></DefaultRetention>"
     lock = f"<ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>{retention}</Rule>"
-    await put(w, "object-lock", f"<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>")
+    await put_setting(
+        w, "object-lock", f"<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>"
+    )
     whole = replace(w.location, address=f"{w.proxy.url}/bucket")
     assert "such as box/" in (await expire_old_versions(whole, w.clock)).problem
     w.proxy.inject(faults.s3_error(400, "MalformedXML"), method="PUT", target="lifecycle")
