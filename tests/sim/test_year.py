@@ -7,8 +7,8 @@ import random
 import pytest
 
 from garage_lite.services.backup.repository.pack import Kind
+from tests.objects import get_or_none
 from tests.seeds import SEED_OFFSET
-from tests.sim.cases.contents import content_of
 from tests.sim.harness.loop import run
 from tests.sim.year import checks
 from tests.sim.year.checks import GAP_SECONDS
@@ -34,7 +34,7 @@ async def check_partial_restore(backup):
     await machine.restore(path=location, partial=True)
     async with machine.running() as node:
         for key, data in sent.items():
-            assert await content_of(node.node, await node.bucket(), key.encode()) == data, key
+            assert await get_or_none(node.node, await node.bucket(), key.encode()) == data, key
 
 
 async def first_backups(world, photos, days, space):

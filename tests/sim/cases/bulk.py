@@ -9,10 +9,9 @@ from typing import TypeVar
 
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster, SimNode
 
@@ -35,12 +34,12 @@ async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awai
 
 async def put_many(node: Node, count: int, size: int) -> None:
     bodies = {b"%d" % n: Bytes(random.Random(n).randbytes(size), chunk=size) for n in range(count)}
-    await asyncio.gather(*(node.objects.put(PutRequest(BUCKET, *one)) for one in bodies.items()))
+    await asyncio.gather(*(put(node, BUCKET, *one) for one in bodies.items()))
 
 
 async def stored(cluster: Cluster, bucket: Bucket, count: int) -> list[DeleteKey]:
     async def store(node: Node, key: bytes) -> DeleteKey:
-        version = await node.objects.put(PutRequest(bucket, key, Bytes(b"x")))
+        version = await put(node, bucket, key, b"x")
         return DeleteKey(key, version.version_id)
 
     return await at(

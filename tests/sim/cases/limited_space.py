@@ -12,10 +12,10 @@ from typing import Any
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness.blocks import DATA
 from tests.sim.harness.cluster import Cluster, SimNode
@@ -51,14 +51,13 @@ async def limit(sim: SimNode, size: int | None = LIMIT) -> None:
     await sim.run(lambda node: node.space.wait_until_counted(MINUTE))
 
 
-async def put(
+async def put_numbered(
     sim: SimNode, number: int, size: int = 4 * BLOCK, guard: WriteCondition | None = None
 ) -> None:
-    request = PutRequest(BUCKET, b"%d" % number, Bytes(content(number, size)), guard=guard)
-    await sim.run(lambda node: node.objects.put(request))
+    await sim.run(put, BUCKET, b"%d" % number, content(number, size), guard=guard)
 
 
-async def get(sim: SimNode, number: int, pause: float = 0) -> bytes:
+async def get_numbered(sim: SimNode, number: int, pause: float = 0) -> bytes:
     async def read(node: Node) -> bytes:
         version = await node.objects.head(BUCKET.id, b"%d" % number)
         pieces = []
@@ -74,12 +73,12 @@ async def delete(sim: SimNode, number: int) -> None:
     await sim.run(lambda node: node.objects.delete(BUCKET, b"%d" % number))
 
 
-async def fill(sim: SimNode, size: int = 4 * BLOCK, first: int = 0) -> tuple[int, str]:
+async def fill_to_limit(sim: SimNode, size: int = 4 * BLOCK, first: int = 0) -> tuple[int, str]:
     """Write objects until one is refused. Return its number and the error message."""
     for number in itertools.count(first):
         assert (number - first) * size <= 2 * LIMIT
         try:
-            await put(sim, number, size)
+            await put_numbered(sim, number, size)
         except DiskFull as error:
             return number, error.message
     raise AssertionError

@@ -12,7 +12,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.sim.cases.limited_space import BLOCK, put
+from tests.sim.cases.limited_space import BLOCK, put_numbered
 from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.files import SimFiles
@@ -67,7 +67,7 @@ async def accept(sim: SimNode) -> None:
 
 async def put_all(sim: SimNode, numbers: range, size: int = BLOCK) -> None:
     for number in numbers:
-        await put(sim, number, size)
+        await put_numbered(sim, number, size)
 
 
 def contents(files: SimFiles, directory: str) -> dict[str, bytes]:

@@ -5,8 +5,7 @@ from __future__ import annotations
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import VersionId
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from tests.core.store.world import Bytes
+from tests.objects import begin_upload, put_part
 from tests.sim.cases.scripted import ABSENT, BUCKET, at
 from tests.sim.harness.cluster import Cluster
 
@@ -14,17 +13,13 @@ KEY = b"key"
 
 
 async def begun(cluster: Cluster) -> VersionId:
-    request = CreateUploadRequest(BUCKET, KEY, "GK")
-    upload, _ = await at(cluster, 0, lambda node: node.uploads.create(request))
-    return upload
+    return await at(cluster, 0, begin_upload, BUCKET, KEY)
 
 
 async def part(
     cluster: Cluster, by: int, upload: VersionId, number: int, body: bytes
 ) -> CompletedPart:
-    request = PartRequest(BUCKET, KEY, upload, number, Bytes(body))
-    stored = await at(cluster, by, lambda node: node.uploads.put_part(request))
-    return CompletedPart(number, stored.etag_text)
+    return await at(cluster, by, put_part, BUCKET, KEY, upload, number, body)
 
 
 async def complete(

@@ -11,10 +11,10 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
-from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests import objects
+from tests.objects import Bytes
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import run
 from tests.sim.harness.network import LinkConditions
@@ -56,8 +56,10 @@ def run_on(
     run(main(), seed)
 
 
-async def at(cluster: Cluster, number: int, work: Callable[[Node], Awaitable[T]]) -> T:
-    return await cluster.nodes[number].run(work)
+async def at(
+    cluster: Cluster, number: int, work: Callable[..., Awaitable[T]], /, *args: Any, **options: Any
+) -> T:
+    return await cluster.nodes[number].run(work, *args, **options)
 
 
 async def put(
@@ -67,14 +69,10 @@ async def put(
     condition: WriteCondition | None = ABSENT,
     bucket: Bucket = BUCKET,
 ) -> ObjectVersion:
-    request = PutRequest(bucket, b"key", Bytes(content, chunk=256 * 1024), guard=condition)
-    return await at(cluster, number, lambda node: node.objects.put(request))
+    """Write the one key of a scripted case through a node, by default only if it is absent."""
+    body = Bytes(content, chunk=256 * 1024)
+    return await at(cluster, number, objects.put, bucket, b"key", body, guard=condition)
 
 
 async def get(cluster: Cluster, number: int, bucket: Bucket = BUCKET) -> bytes:
-    async def read(node: Node) -> bytes:
-        version = await node.objects.head(bucket.id, b"key")
-        stream = await node.objects.read(bucket.id, version, 0, version.size)
-        return b"".join([piece async for piece in stream])
-
-    return await at(cluster, number, read)
+    return await at(cluster, number, objects.get, bucket, b"key")

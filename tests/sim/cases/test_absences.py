@@ -11,9 +11,8 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.k2v.ranges import K2vRange
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.text.coded import with_code
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import alike, raw_rows, without_blocks
@@ -71,17 +70,16 @@ def test_nothing_that_was_removed_comes_back_after_a_year():
     async def drive(run):
         a, _, c = run.cluster.nodes
 
-        async def put(node, name, size):
-            bucket = await node.catalog.find(name)
-            return await node.objects.put(PutRequest(bucket, b"key", Bytes(bytes(size))))
-
         async def prepare(node):
             await node.buckets.create(global_alias="short-lived")
-            await put(node, "short-lived", 9000)
+            await put(node, "short-lived", b"key", bytes(9000))
             await node.buckets.set_versioning(run.bucket.id, Versioning.ENABLED)
             await node.buckets.set_object_lock(run.bucket.id, None)
             await node.k2v.insert(run.bucket.id, [Insert(b"p", b"s", b"value")])
-            return [(await put(node, "photos", size)).version_id for size in (9, 9000, 90)]
+            return [
+                (await put(node, "photos", b"key", bytes(size))).version_id
+                for size in (9, 9000, 90)
+            ]
 
         async def remove(node):
             photos, other = [await node.catalog.find(name) for name in ("photos", "short-lived")]

@@ -17,7 +17,7 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.blocks_on_disk import named
-from tests.core.store.world import Bytes
+from tests.objects import Bytes
 from tests.sim.cases.multipart import begun, complete, part
 from tests.sim.cases.scripted import ABSENT, BUCKET, at, get, put, run_on
 from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks

@@ -10,24 +10,23 @@ from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.versions.deleted import FIRST
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.cases.scripted import VERSIONED, at, run_on
 
 pytestmark = pytest.mark.tier("medium")
 KEYS = [b"f/1", b"f/2", b"f/3", b"f/4"]
 
 
-async def fill(node):
+async def write_history(node):
     for key in (b"a", b"a", *KEYS, b"z"):
-        await node.objects.put(PutRequest(VERSIONED, key, Bytes(b"old")))
+        await put(node, VERSIONED, key, b"old")
     await node.objects.delete(VERSIONED, KEYS[0])
 
 
 async def delete_folder(node):
     await node.objects.delete_many(VERSIONED, [DeleteKey(key, job_ms=5) for key in KEYS[1:]])
-    await node.objects.put(PutRequest(VERSIONED, KEYS[2], Bytes(b"newer")))
+    await put(node, VERSIONED, KEYS[2], b"newer")
 
 
 async def restore_folder(node):
@@ -48,7 +47,7 @@ async def restore_folder(node):
 
 def test_a_node_that_missed_a_deletion_restores_it_while_another_is_down():
     async def test(cluster):
-        await at(cluster, 0, fill)
+        await at(cluster, 0, write_history)
         await cluster.nodes[2].stop()
         await at(cluster, 0, delete_folder)
         await cluster.nodes[0].stop()

@@ -25,10 +25,9 @@ from garage_lite.core.store.catalog import bucket_deletion
 from garage_lite.core.store.catalog.bucket_rows import bucket_update
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.store.multipart.service import CreateUploadRequest
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import begin_upload, put
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import Cluster
 
@@ -38,16 +37,16 @@ Verb = Callable[[Node, Bucket], Awaitable[object]]
 
 
 async def put_small(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(SMALL))))
+    await put(node, bucket, KEY, bytes(SMALL))
 
 
 async def put_big(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(BIG))))
+    await put(node, bucket, KEY, bytes(BIG))
 
 
 async def put_if(node: Node, bucket: Bucket) -> None:
     guard = WriteCondition(if_none_match="*")
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(SMALL)), guard=guard))
+    await put(node, bucket, KEY, bytes(SMALL), guard=guard)
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
@@ -56,15 +55,15 @@ async def copy(node: Node, bucket: Bucket) -> None:
     )
 
 
-async def begin_upload(node: Node, bucket: Bucket) -> None:
-    await node.uploads.create(CreateUploadRequest(bucket, KEY, "GK"))
+async def leave_upload_open(node: Node, bucket: Bucket) -> None:
+    await begin_upload(node, bucket, KEY)
 
 
 async def insert(node: Node, bucket: Bucket) -> None:
     await node.k2v.insert(bucket.id, [Insert(b"partition", b"sort", b"value")])
 
 
-VERBS: list[Verb] = [put_small, put_big, put_if, copy, begin_upload, insert]
+VERBS: list[Verb] = [put_small, put_big, put_if, copy, leave_upload_open, insert]
 
 
 async def made(cluster: Cluster, name: str) -> Bucket:
@@ -102,8 +101,7 @@ async def do(cluster: Cluster, verb: Verb, bucket: Bucket) -> None:
 @pytest.mark.parametrize("verb", VERBS)
 def test_nothing_acknowledged_goes_with_its_bucket(verb: Verb) -> None:
     async def test(cluster: Cluster) -> None:
-        source = PutRequest(BUCKET, b"source", Bytes(bytes(SMALL)))
-        await at(cluster, 1, lambda node: node.objects.put(source))
+        await at(cluster, 1, put, BUCKET, b"source", bytes(SMALL))
         ends = set()
         for step in range(16):
             bucket = await made(cluster, f"bucket-{step}")
@@ -126,8 +124,7 @@ def test_what_is_refused_meanwhile_may_be_tried_again(verb: Verb) -> None:
     """The deletion finds the bucket non-empty, but its coordinator crashes before reopening it."""
 
     async def test(cluster: Cluster) -> None:
-        source = PutRequest(BUCKET, b"source", Bytes(bytes(SMALL)))
-        await at(cluster, 1, lambda node: node.objects.put(source))
+        await at(cluster, 1, put, BUCKET, b"source", bytes(SMALL))
         bucket = await made(cluster, "bucket")
         begun = bucket.with_deletion_phase(_attempt(cluster), DeletionPhase.STARTED)
         await at(cluster, 0, lambda node: node.tables.write([bucket_update(begun)]))

@@ -23,11 +23,10 @@ from garage_lite.core.model.k2v import Item
 from garage_lite.core.model.objects import ObjectVersion, Supersedes
 from garage_lite.core.model.rowkeys import Table, block_ref_row, k2v_prefix, page_row, timestamp_of
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.bench.filling import rows_of, scattered, version_id
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
@@ -106,10 +105,6 @@ def k2v_item(number: int) -> Rows:
     return [(k2v_prefix(BUCKET.id, b"p") + scattered(number), Item().encode())]
 
 
-def put(node: Node, key: bytes, content: bytes = b"x") -> Awaitable[Any]:
-    return node.objects.put(PutRequest(BUCKET, key, Bytes(content, chunk=len(content))))
-
-
 class Load(NamedTuple):
     missed: Callable[[Node, int], Awaitable[Any]]
     stored: Callable[[int], Rows] = inline
@@ -117,23 +112,25 @@ class Load(NamedTuple):
 
 NEW = 10**9
 LOADS = {
-    "scattered": Load(lambda node, n: put(node, scattered(NEW + n))),
-    "adjacent": Load(lambda node, n: put(node, b"photos/8/%05d" % n)),
-    "overwritten": Load(lambda node, n: put(node, scattered(n))),
+    "scattered": Load(lambda node, n: put(node, BUCKET, scattered(NEW + n), b"x")),
+    "adjacent": Load(lambda node, n: put(node, BUCKET, b"photos/8/%05d" % n, b"x")),
+    "overwritten": Load(lambda node, n: put(node, BUCKET, scattered(n), b"x")),
     "deleted": Load(lambda node, n: node.objects.delete(BUCKET, scattered(n))),
     "blocks": Load(
-        lambda node, n: put(node, scattered(NEW + n), random.Random(n).randbytes(4000)), with_block
+        lambda node, n: put(
+            node, BUCKET, scattered(NEW + n), Bytes(random.Random(n).randbytes(4000), chunk=4000)
+        ),
+        with_block,
     ),
     "long keys": Load(
-        lambda node, n: put(node, long_key(NEW + n)), lambda n: rows_of(BUCKET.id, long_key(n), n)
+        lambda node, n: put(node, BUCKET, long_key(NEW + n), b"x"),
+        lambda n: rows_of(BUCKET.id, long_key(n), n),
     ),
     "k2v": Load(
         lambda node, n: node.k2v.insert(BUCKET.id, [Insert(b"p", scattered(NEW + n), b"x")]),
         k2v_item,
     ),
-    "versions": Load(
-        lambda node, n: node.objects.put(PutRequest(VERSIONED, b"key", Bytes(b"x"))), one_version
-    ),
+    "versions": Load(lambda node, n: put(node, VERSIONED, b"key", b"x"), one_version),
 }
 
 
@@ -141,7 +138,7 @@ def worker_of(node: Node) -> AntiEntropyWorker:
     return node.workers.sync
 
 
-async def fill(cluster: Cluster, count: int, stored: Callable[[int], Rows]) -> None:
+async def plant_rows(cluster: Cluster, count: int, stored: Callable[[int], Rows]) -> None:
     """Give every node the same rows, without the cost of requests."""
 
     async def store(node: Node, rows: Rows) -> None:
@@ -193,7 +190,7 @@ def catch_up(meter: Meter, load: Load, stored: int, missed: int, level: int | No
             await node.stop()
             node.feature_level = level
             await node.start()
-        await fill(cluster, stored, load.stored)
+        await plant_rows(cluster, stored, load.stored)
         cluster.isolate([2])
         await asyncio.sleep(20)
         await at(cluster, 0, write)
@@ -250,10 +247,10 @@ def test_a_round_in_a_busy_bucket_costs_only_the_writes_in_flight(meter: Meter) 
     async def write(node: Node) -> None:
         while True:
             await asyncio.sleep(chance.random() / 10)
-            await put(node, scattered(NEW + chance.randrange(NEW)))
+            await put(node, BUCKET, scattered(NEW + chance.randrange(NEW)), b"x")
 
     async def test(cluster: Cluster) -> None:
-        await fill(cluster, 20_000, inline)
+        await plant_rows(cluster, 20_000, inline)
         writing = asyncio.gather(*(at(cluster, n % 3, write) for n in range(6)))
         meter.start()
         await run_round(cluster)
@@ -272,7 +269,7 @@ def test_a_flush_reads_only_near_the_rows_that_differ(meter: Meter) -> None:
         return (await node.cluster.call(nodes[1], FLUSH, request)).payload
 
     async def test(cluster: Cluster) -> None:
-        await fill(cluster, 5000, inline)
+        await plant_rows(cluster, 5000, inline)
         await at(cluster, 1, lambda node: node.metadata.commit(inline(NEW)))
         meter.start()
         assert await at(cluster, 0, lambda node: flush(node, cluster.ids(range(3)))) == []

@@ -25,11 +25,11 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.service import PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload
 from tests.sim.cases.scripted import ABSENT, BUCKET, ROUND_TRIP, VERSIONED, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
 
@@ -169,8 +169,7 @@ def test_conditional_deletes_complete_and_copy() -> None:
         with pytest.raises(NoSuchKey):
             await get(cluster, 2)
 
-        create = CreateUploadRequest(BUCKET, b"key", "GK1")
-        upload, _ = await at(cluster, 0, lambda node: node.uploads.create(create))
+        upload = await at(cluster, 0, begin_upload, BUCKET, b"key", "GK1")
         part = PartRequest(BUCKET, b"key", upload, 1, Bytes(b"part" * 5000))
         stored = await at(cluster, 1, lambda node: node.uploads.put_part(part))
         claims = [CompletedPart(1, stored.etag_text)]

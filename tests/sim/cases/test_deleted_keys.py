@@ -22,11 +22,10 @@ from garage_lite.core.model.rowkeys import (
     object_row,
 )
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, collecting_afterwards
@@ -96,10 +95,6 @@ async def plant_tombstones(cluster: Cluster, holders: range) -> None:
             await at(cluster, holder, lambda node, rows=rows: node.metadata.commit(rows))
 
 
-async def put(cluster: Cluster, key: bytes) -> None:
-    await at(cluster, 0, lambda node: node.objects.put(PutRequest(BUCKET, key, Bytes(b"x"))))
-
-
 async def names(node: Node, **asked: Any) -> list[bytes]:
     page = await node.listing.objects(BUCKET.id, **asked)
     return [entry.key for entry in page.entries] + page.prefixes
@@ -132,11 +127,11 @@ def test_a_repeated_listing_skips_the_deleted_keys(cost: Cost, nodes: int, by: i
     async def test(cluster: Cluster) -> None:
         await plant_tombstones(cluster, range(nodes))
         for key in LIVE:
-            await put(cluster, key)
+            await at(cluster, 0, put, BUCKET, key, b"x")
         for number, (listing, expected) in enumerate(LISTINGS):
             assert await at(cluster, by, listing) == expected
             for key in (b"q/0%d500x" % (number % 4), b"q/1%d" % number):
-                await put(cluster, key)
+                await at(cluster, 0, put, BUCKET, key, b"x")
                 await at(cluster, 0, lambda n, k=key: n.objects.delete_many(BUCKET, [DeleteKey(k)]))
             await asyncio.sleep(ROUND_TRIP)
             cost.rows = cost.sent = 0
@@ -156,7 +151,7 @@ def test_a_replica_that_missed_the_deletions_is_repaired_once(
 
     async def test(cluster: Cluster) -> None:
         await plant_tombstones(cluster, range(2))
-        await put(cluster, b"q/z")
+        await at(cluster, 0, put, BUCKET, b"q/z", b"x")
         await cluster.nodes[0].stop()
         cost.sent = 0
         assert await at(cluster, 2, names) == [b"q/z"]

@@ -13,11 +13,10 @@ import pytest
 from garage_lite.core.cluster.block import bulk
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.cases.bulk import put_many, queue_of
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.blocks import stored_blocks
@@ -49,7 +48,7 @@ class FirstCopy:
         async def upload(node: Node) -> None:
             for number, size in enumerate(self.sizes):
                 body = Bytes(random.Random(number).randbytes(size), chunk=MIB)
-                await node.objects.put(PutRequest(BUCKET, b"%d" % number, body))
+                await put(node, BUCKET, b"%d" % number, body)
 
         cluster, network = self.cluster, self.cluster.network
         await at(cluster, FIRST, upload)

@@ -16,12 +16,11 @@ import pytest
 from garage_lite.core.cluster.block.service import EXPECT, FETCH, GET, BlockService
 from garage_lite.core.errors import BadDigest
 from garage_lite.core.limits import FORWARD_BACKLOG_BYTES, MIB
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_TRANQUILITY
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.cases.bulk import queue_of
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.cases.multipart import begun, complete, part
@@ -72,11 +71,11 @@ def content(blocks, number=0):
     return random.Random(number).randbytes(int(blocks * BLOCK))
 
 
-async def upload(cluster, data, key=b"key", by=0, expected=None, **options):
+async def timed_put(cluster, data, key=b"key", by=0, expected=None, **options):
     """Return the seconds that an upload takes."""
     body = Bytes(data, cluster.block_bytes // 4, expected=expected)
-    request, start = PutRequest(BUCKET, key, body, **options), cluster.loop.time()
-    await at(cluster, by, lambda node: node.objects.put(request))
+    start = cluster.loop.time()
+    await at(cluster, by, put, BUCKET, key, body, **options)
     return cluster.loop.time() - start
 
 
@@ -115,7 +114,7 @@ async def with_backlog(cluster, seen, endpoint=GET):
     Return the block, its source, its follower and the hold.
     """
     hold = cluster.network.hold(lambda _, called, __: called == endpoint)
-    await upload(cluster, content(2))
+    await timed_put(cluster, content(2))
     await asyncio.wait_for(hold.met.wait(), 5)
     block, route = [*seen.routes.items()][-1]
     follower = node_of(cluster, route.followers[0])
@@ -142,7 +141,7 @@ def test_each_byte_leaves_once_and_the_replicas_take_turns(size, count, clients,
 
         async def client():
             for number in numbers:
-                await upload(cluster, random.Random(number).randbytes(size), b"%d" % number, by)
+                await timed_put(cluster, random.Random(number).randbytes(size), b"%d" % number, by)
 
         before, start = cluster.network.uplink_bytes.copy(), cluster.loop.time()
         await asyncio.gather(*(client() for _ in range(clients)))
@@ -175,11 +174,11 @@ def test_nothing_is_forwarded_or_delayed(mbps, round_trip, disk_seconds, size, c
 
     async def test(cluster):
         bodies = [random.Random(number).randbytes(size) for number in range(count + 1)]
-        first = await upload(cluster, bodies.pop())
+        first = await timed_put(cluster, bodies.pop())
         await asyncio.sleep(1)
         assert len(seen.routes) <= 2 * (size > MIB)
         seen.routes.clear()
-        seconds.append([first, *[await upload(cluster, body) for body in bodies]])
+        seconds.append([first, *[await timed_put(cluster, body) for body in bodies]])
         await asyncio.sleep(1)
         assert not seen.routes
 
@@ -202,7 +201,7 @@ def test_other_uploads_leave_once_too(kind, seen):
             started = await begun(cluster)
             await complete(cluster, 0, started, await part(cluster, 0, started, 1, data))
         else:
-            await upload(cluster, data, sse_s3=kind == "encrypted")
+            await timed_put(cluster, data, sse_s3=kind == "encrypted")
         await all_copies(cluster, 12, 10)
         assert len(seen.fetched) >= 10 and sent_by(cluster, 0) - before <= 1.3 * len(data)
         assert await get(cluster, 2) == data
@@ -213,14 +212,14 @@ def test_other_uploads_leave_once_too(kind, seen):
 @pytest.mark.parametrize("is_damaged", [False, pytest.param(True, marks=IN_CI)])
 def test_a_second_upload_of_the_same_content_fetches_nothing_but_repairs(is_damaged, seen):
     async def test(cluster):
-        await upload(cluster, content(4), b"first")
+        await timed_put(cluster, content(4), b"first")
         await all_copies(cluster, 4, 10)
         for node in cluster.nodes[1:] * is_damaged:
             for extent in stored_blocks(node).values():
                 rot(node, extent, cluster.random)
         seen.fetched.clear()
         seen.routes.clear()
-        await upload(cluster, content(4))
+        await timed_put(cluster, content(4))
         await asyncio.sleep(10)
         assert seen.routes and (is_damaged or not seen.fetched)
         assert synced_copies(cluster, content(4)) == 3
@@ -294,7 +293,7 @@ def test_the_backlog_is_bounded_and_uploads_go_on(limit, seen, monkeypatch):
         else:
             cluster.network.isolate([one.id], [other.id])
             await asyncio.sleep(15)
-        uploading = asyncio.create_task(upload(cluster, content(blocks)))
+        uploading = asyncio.create_task(timed_put(cluster, content(blocks)))
         while not (await asyncio.wait([uploading], timeout=2))[0]:
             for node in (one, other):
                 assert len(backlog(node)) <= BOUND
@@ -312,7 +311,7 @@ def test_resync_bandwidth_does_not_delay_the_last_copy(seen):
     async def test(cluster):
         for node in cluster.nodes:
             await node.run(lambda node: node.workers.variables.set(RESYNC_BANDWIDTH, "1000"))
-        await upload(cluster, content(8))
+        await timed_put(cluster, content(8))
         await all_copies(cluster, 8, 5)
         assert len(seen.fetched) == 7
 
@@ -327,7 +326,7 @@ def test_a_replica_at_its_limit_is_sent_nothing_and_knows_what_it_lacks(seen):
         await asyncio.sleep(10)
         await take_room(node, "limit")
         before = sent_by(cluster, 0)
-        await upload(cluster, content(16))
+        await timed_put(cluster, content(16))
         assert sent_by(cluster, 0) - before < 1.3 * 16 * BLOCK
         await asyncio.sleep(15)
         assert (await node.run(lambda _: missing_blocks(queue_of(node)))).waiting == 16
@@ -343,7 +342,7 @@ def test_small_files_one_after_the_other_leave_once_and_the_replicas_take_turns(
         for number in range(40):
             if number == 20:
                 before = [sent_by(cluster, each) for each in range(3)]
-            await upload(cluster, random.Random(number).randbytes(size), b"%d" % number)
+            await timed_put(cluster, random.Random(number).randbytes(size), b"%d" % number)
         own, *others = [(sent_by(cluster, n) - before[n]) / 20 / size for n in range(3)]
         assert own < 1.2 and all(0.3 < share < 0.7 for share in others)
 
@@ -353,7 +352,7 @@ def test_small_files_one_after_the_other_leave_once_and_the_replicas_take_turns(
 # --- replicas and coordinators in trouble
 
 
-def fill(node):
+def refuse_data_writes(node):
     node.files.fail_if(lambda call, path: errno.ENOSPC * (call == "write" and DATA in path))
 
 
@@ -369,14 +368,14 @@ def fill(node):
 def test_a_replica_in_trouble_holds_up_no_upload(trouble, role, by, seen):
     async def test(cluster):
         data = content(12)
-        task, route = await until_forwarding(cluster, seen, upload(cluster, data, by=by))
+        task, route = await until_forwarding(cluster, seen, timed_put(cluster, data, by=by))
         node = node_of(cluster, route.source if role == "source" else route.followers[0])
         if trouble == "slow":
             cluster.network.downlinks[node.id] = RATE / 10
         elif trouble == "frozen":
             cluster.freeze(node.number)
         elif trouble == "full":
-            fill(node)
+            refuse_data_writes(node)
         else:
             node.kill(power=True, keep=0)
         assert await task <= (DIRECT + bool(by)) * len(data) / RATE + NOTICE_SECONDS
@@ -397,7 +396,7 @@ def test_nothing_is_forwarded_while_a_replica_is_older(seen):
         for endpoint in (EXPECT, FETCH):
             del older.running.cluster.endpoints.handlers[endpoint]
         await asyncio.sleep(5)
-        await upload(cluster, content(6))
+        await timed_put(cluster, content(6))
         await all_copies(cluster, 6, 10)
         assert not seen.routes
 
@@ -408,9 +407,9 @@ def test_nothing_is_forwarded_while_a_replica_is_older(seen):
 def test_the_replicas_are_the_quorum_if_the_coordinators_disk_fails(trouble, seen, monkeypatch):
     async def test(cluster):
         data, first, free = content(10), cluster.nodes[0], asyncio.Event()
-        task, _ = await until_forwarding(cluster, seen, upload(cluster, data))
+        task, _ = await until_forwarding(cluster, seen, timed_put(cluster, data))
         if trouble == "full":
-            fill(first)
+            refuse_data_writes(first)
         elif trouble == "failed sync":
             first.files.fail_if(lambda call, path: errno.EIO * (call == "sync" and DATA in path))
         else:
@@ -438,7 +437,7 @@ def test_an_upload_that_is_gone_leaves_nothing_and_raises_no_alert(end, seen):
     async def test(cluster):
         hold = cluster.network.hold(lambda _, called, __: called == GET)
         expected = {"MD5": bytes(16)} if end == "refused" else None
-        task = asyncio.create_task(upload(cluster, content(6), expected=expected))
+        task = asyncio.create_task(timed_put(cluster, content(6), expected=expected))
         await hold.met.wait()
         if end == "refused":
             with pytest.raises(BadDigest):
@@ -450,7 +449,7 @@ def test_an_upload_that_is_gone_leaves_nothing_and_raises_no_alert(end, seen):
             if end == "deleted":
                 await at(cluster, 0, lambda node: node.objects.delete(BUCKET, b"key"))
             else:
-                await upload(cluster, b"new")
+                await timed_put(cluster, b"new")
         hold.let_go()
         for seconds, skipped in ((2, 0), (5, 0), (10, 60), (15, 60), (10, 700), (10, 700), (10, 0)):
             await asyncio.sleep(seconds)
@@ -470,7 +469,7 @@ def test_the_layout_changes_during_an_upload(seen):
             return all(list(node.running.layout.lookup.versions) == [2] for node in cluster.nodes)
 
         data = content(10)
-        task, _ = await until_forwarding(cluster, seen, upload(cluster, data))
+        task, _ = await until_forwarding(cluster, seen, timed_put(cluster, data))
         resume_anti_entropy()
         await cluster.change_layout(1, [2, 3, 4])
         await task

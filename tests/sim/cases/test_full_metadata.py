@@ -21,10 +21,9 @@ from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import UNQUEUED
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload, put
 from tests.sim.cases.limited_space import content, limit, simulate
 from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness import cluster as harness
@@ -49,10 +48,6 @@ async def shrink_disks(cluster, room=200 * KIB):
     await asyncio.sleep(10)
     for sim in cluster.nodes:
         sim.files.capacity = sim.files.used_bytes() + room
-
-
-def put(node, bucket, key, size=0):
-    return node.objects.put(PutRequest(bucket, key, Bytes(content(size, size))))
 
 
 async def repeat(sim, write, error=DiskFull):
@@ -85,7 +80,7 @@ def rows(sim, prefix):
 
 async def abort_new_upload(node):
     key = name()
-    upload, _ = await node.uploads.create(CreateUploadRequest(VERSIONED, key, "GK1"))
+    upload = await begin_upload(node, VERSIONED, key, "GK1")
     await node.uploads.abort(VERSIONED.id, key, upload)
 
 
@@ -104,7 +99,7 @@ def test_junk_leaves_the_reserve_to_the_owner_and_to_real_deletions(junk, nodes)
         await add_bucket(cluster, VERSIONED)
         key = await first.run(lambda node: node.keys.create("stolen"))
         for bucket in (BUCKET, VERSIONED):
-            await first.run(lambda node, bucket=bucket: put(node, bucket, b"real", 5000))
+            await first.run(put, bucket, b"real", content(5000, 5000))
         await shrink_disks(cluster)
         assert await repeat(first, JUNK[junk])
         await repeat(first, JUNK["markers"])
@@ -192,7 +187,7 @@ def test_the_storage_limit_counts_junk(junk, nodes):
     async def test(cluster):
         first = cluster.nodes[0]
         await add_bucket(cluster, VERSIONED)
-        await first.run(lambda node: put(node, VERSIONED, b"real", 1_800_000))
+        await first.run(put, VERSIONED, b"real", content(1_800_000, 1_800_000))
         for sim in cluster.nodes:
             await limit(sim)
         assert await repeat(first, JUNK[junk])

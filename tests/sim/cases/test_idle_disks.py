@@ -7,9 +7,8 @@ import asyncio
 import pytest
 
 from garage_lite.core.cluster.agreed_time import STATE_NAME
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.sync.recovery import Incarnation
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import fast_forward, run
 
@@ -29,12 +28,12 @@ async def started(nodes, *, object_lock=False):
     bucket = await first.run(lambda node: node.buckets.create(object_lock=object_lock))
 
     async def write():
-        request = PutRequest(
+        await first.run(
+            put,
             first.running.catalog.bucket_by_id(bucket),
             b"key",
-            Bytes(cluster.random.randbytes(10_000)),
+            cluster.random.randbytes(10_000),
         )
-        await first.run(lambda node: node.objects.put(request))
 
     return cluster, write
 

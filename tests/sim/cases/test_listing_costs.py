@@ -143,7 +143,7 @@ async def start_admin(node: Node) -> AdminContext:
     return admin
 
 
-async def fill(count: int, node: Node) -> None:
+async def store_catalog(count: int, node: Node) -> None:
     await catalog.store(node.tables.replica, catalog.catalog_rows(count))
 
 
@@ -255,7 +255,7 @@ async def costs_with(count: int) -> dict[str, Cost | None]:
     await cluster.start()
     admins = [await each.run(start_admin) for each in cluster.nodes]
     for each in cluster.nodes:
-        await each.run(partial(fill, count))
+        await each.run(partial(store_catalog, count))
     admin = admins[0]
     await cluster.nodes[0].run(partial(add_links, count, admin))
     await asyncio.sleep(20)

@@ -20,11 +20,11 @@ from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
+from tests.objects import get
 from tests.sim.cases.bulk import put_many, stored, within
 from tests.sim.cases.multipart import KEY, begun, complete, part
 from tests.sim.cases.scripted import BUCKET, VERSIONED, at, run_on
 from tests.sim.harness.blocks import stored_blocks
-from tests.sim.harness.clients import content
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
 
@@ -76,7 +76,7 @@ def test_a_copy_of_many_parts() -> None:
         await asyncio.sleep(2)
         copy = CopyRequest(CopySource(BUCKET.id, KEY, authorize=None), BUCKET, b"copy")
         await within(6, cluster, lambda node: node.copies.copy_object(copy))
-        assert await at(cluster, 1, lambda node: content(node, BUCKET, b"copy")) == b"".join(bodies)
+        assert await at(cluster, 1, lambda node: get(node, BUCKET, b"copy")) == b"".join(bodies)
 
     run_on(test)
 

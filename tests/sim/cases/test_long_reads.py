@@ -11,10 +11,10 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import BLOCK_DELETE_DELAY_MS
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.core.store.world import Bytes, pattern
+from tests.core.store.world import pattern
+from tests.objects import put
 from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, fast_forward, run
@@ -24,10 +24,6 @@ KEY = b"key"
 BLOCK = 4096
 CONTENT = pattern(20 * BLOCK)
 LONG = 2400.0
-
-
-async def put(node: Node, content: bytes) -> None:
-    await node.objects.put(PutRequest(BUCKET, KEY, Bytes(content)))
 
 
 async def read_slowly(node: Node, seconds: float) -> bytes:
@@ -47,7 +43,7 @@ async def begun() -> Cluster:
     await cluster.start()
     row = Update(catalog_row(Table.BUCKET, BUCKET.id), BUCKET.encode())
     await cluster.nodes[0].run(lambda node: node.tables.write([row]))
-    await cluster.nodes[0].run(lambda node: put(node, CONTENT))
+    await cluster.nodes[0].run(put, BUCKET, KEY, CONTENT)
     await asyncio.sleep(2)
     return cluster
 
@@ -60,7 +56,7 @@ def test_what_is_overwritten_meanwhile_is_read_to_its_end(reader: int) -> None:
             cluster.nodes[reader].run(lambda node: read_slowly(node, LONG))
         )
         await asyncio.sleep(60)
-        await cluster.nodes[0].run(lambda node: put(node, b"new"))
+        await cluster.nodes[0].run(put, BUCKET, KEY, b"new")
         assert await reading == CONTENT
         for node in cluster.nodes:
             await node.stop()
@@ -77,7 +73,7 @@ def test_a_reader_that_is_gone_keeps_nothing_for_long() -> None:
         with pytest.raises(NodeDied):
             await reading
         assert stored_blocks(cluster.nodes[0])
-        await cluster.nodes[0].run(lambda node: put(node, b"new"))
+        await cluster.nodes[0].run(put, BUCKET, KEY, b"new")
         await fast_forward(LEASE_SECONDS + 3 * BLOCK_DELETE_DELAY_MS / 1000)
         for node in cluster.nodes[:3]:
             assert not block_bytes(node)

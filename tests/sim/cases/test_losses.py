@@ -19,7 +19,15 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.block.repair import BlockCountRepair
 from garage_lite.node import Node
-from tests.sim.cases.limited_space import BLOCK, content, delete, fill, get, limit, put
+from tests.sim.cases.limited_space import (
+    BLOCK,
+    content,
+    delete,
+    fill_to_limit,
+    get_numbered,
+    limit,
+    put_numbered,
+)
 from tests.sim.cases.losses import (
     META,
     METALOG,
@@ -76,9 +84,9 @@ def test_older_metadata_is_a_loss(
 ) -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await put(sim, 0)
+        await put_numbered(sim, 0)
         saved = await copy(sim)
-        await put(sim, 1)
+        await put_numbered(sim, 1)
         await sim.stop()
         put_back(sim.files, saved)
         if marks == "none":
@@ -155,7 +163,7 @@ def test_marks_that_are_out_of_date_or_damaged_are_no_loss() -> None:
         for mark in (None, b"", b"\xff" * 29):
             await start(sim, 1)
             assert not kinds(sim)
-            await put(sim, sim.boots)
+            await put_numbered(sim, sim.boots)
             await sim.stop()
             for directory, old in marks.items():
                 replace_whole(sim.files, directory, POSITION_NAME, old if mark is None else mark)
@@ -170,7 +178,7 @@ def test_metadata_changes_let_the_data_disk_sleep() -> None:
         (sim,) = cluster.nodes
         calls: list[tuple[str, str]] = []
         sim.files.fail_if(lambda call, path: calls.append((call, path)) or 0)
-        await put(sim, 0, 100)
+        await put_numbered(sim, 0, 100)
         await asyncio.sleep(60)
         marked = {path for _, path in calls if path.endswith(POSITION_NAME)}
         assert marked == {f"{META}/{POSITION_NAME}"}
@@ -196,13 +204,15 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
         await fast_forward(PAST_DELAYS)
         assert repair.counted
         await go_back(sim, newest)
-        assert [await get(sim, n) for n in range(6)] == [content(n, BLOCK) for n in range(6)]
+        assert [await get_numbered(sim, n) for n in range(6)] == [
+            content(n, BLOCK) for n in range(6)
+        ]
 
         await go_back(sim, saved)
         await accept(sim)
         await restart(sim)
         await cluster.until(lambda: len(stored_blocks(sim)) == 2, 11 * 60, pause=1)
-        assert await get(sim, 1) == content(1, BLOCK)
+        assert await get_numbered(sim, 1) == content(1, BLOCK)
 
     simulate(test)
 
@@ -210,9 +220,9 @@ def test_later_blocks_are_kept_until_the_loss_is_accepted() -> None:
 def test_a_deletion_keeps_blocks_that_newer_metadata_needs() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await put(sim, 0, BLOCK)
+        await put_numbered(sim, 0, BLOCK)
         saved = await stopped_copy(sim)
-        await put(sim, 1, 100)
+        await put_numbered(sim, 1, 100)
         await sim.stop()
         newest = contents(sim.files, METALOG)
         put_back(sim.files, saved)
@@ -221,7 +231,7 @@ def test_a_deletion_keeps_blocks_that_newer_metadata_needs() -> None:
         await fast_forward(PAST_DELAYS)
         assert running(sim).workers.losses.tracker.kept == (1, BLOCK)
         await go_back(sim, newest)
-        assert await get(sim, 0) == content(0, BLOCK)
+        assert await get_numbered(sim, 0) == content(0, BLOCK)
 
     simulate(test)
 
@@ -232,11 +242,11 @@ def test_a_full_node_frees_nothing_before_acceptance() -> None:
         await limit(sim)
         await put_all(sim, range(2), 4 * BLOCK)
         saved = await snapshot(sim)
-        await fill(sim, first=2)
+        await fill_to_limit(sim, first=2)
         await go_back(sim, saved)
         count = len(stored_blocks(sim))
         with pytest.raises(DiskFull, match="until the owner accepts a loss"):
-            await put(sim, 99, 8 * BLOCK)
+            await put_numbered(sim, 99, 8 * BLOCK)
         await delete(sim, 0)
         await asyncio.sleep(120)
         assert len(stored_blocks(sim)) == count
@@ -278,7 +288,7 @@ def lose_block(sim: SimNode, number: int) -> tuple[str, bytes]:
 
 async def one_pack_each(sim: SimNode, count: int) -> None:
     for number in range(count):
-        await put(sim, number, BLOCK)
+        await put_numbered(sim, number, BLOCK)
         await restart(sim)
 
 
@@ -301,7 +311,7 @@ def test_a_lost_pack_is_a_loss_until_its_objects_are_whole(remedy: str) -> None:
             replace_whole(sim.files, *path.rsplit("/", 1), data)
             await start(sim)
         else:
-            await (put(sim, 1, BLOCK) if remedy == "upload" else delete(sim, 1))
+            await (put_numbered(sim, 1, BLOCK) if remedy == "upload" else delete(sim, 1))
         await cluster.until(lambda: not kinds(sim), 90)
 
     simulate(test)
@@ -401,7 +411,7 @@ def test_a_loss_on_two_of_three_copies_stays() -> None:
         first, second, third = cluster.nodes
         saved = [await snapshot(sim) for sim in (first, second)]
         await third.stop()
-        await put(first, 0)
+        await put_numbered(first, 0)
         for sim, older in zip((first, second), saved, strict=True):
             await sim.stop()
             put_back(sim.files, older)
@@ -427,7 +437,9 @@ def test_acceptance_keeps_the_blocks_of_objects_whose_rows_are_on_another_node()
         assert [loss.is_final for loss in running(sim).losses.open] == [True]
         await accept(sim)
         await fast_forward(PAST_DELAYS)
-        assert [await get(sim, n) for n in range(4)] == [content(n, 4 * BLOCK) for n in range(4)]
+        assert [await get_numbered(sim, n) for n in range(4)] == [
+            content(n, 4 * BLOCK) for n in range(4)
+        ]
 
     simulate(test, nodes=2, copies=1)
 
@@ -436,7 +448,7 @@ def test_acceptance_keeps_the_blocks_of_objects_whose_rows_are_on_another_node()
 def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
     async def test(cluster: Cluster) -> None:
         sim = cluster.nodes[0]
-        await put(sim, 5, BLOCK)
+        await put_numbered(sim, 5, BLOCK)
         await asyncio.sleep(5)
         for each in cluster.nodes:
             await each.stop()
@@ -457,14 +469,14 @@ def test_a_block_is_lost_only_if_no_node_has_it(copies_lost: int) -> None:
 def test_listed_objects_whose_rows_are_gone_are_named() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await put(sim, 0, 100)
-        await put(sim, 1, BLOCK)
+        await put_numbered(sim, 0, 100)
+        await put_numbered(sim, 1, BLOCK)
         for table in (Table.INLINE, Table.PAGE):
             await sim.run(
                 lambda node, table=table: node.metadata.drop_partition(table, BUCKET.id[0])
             )
-        await put(sim, 2, 100)
-        await put(sim, 3, BLOCK)
+        await put_numbered(sim, 2, 100)
+        await put_numbered(sim, 3, BLOCK)
         await sim.run(lambda node: node.losses.record(Loss(LossKind.DAMAGED_WAL, 1)))
         await asyncio.sleep(15)
         assert named(sim, LossKind.DAMAGED_WAL) == {0, 1}
@@ -473,7 +485,7 @@ def test_listed_objects_whose_rows_are_gone_are_named() -> None:
         await sim.stop()
         await sim.start()
         assert unreadable(sim) == (2, {0, 1})
-        await put(sim, 0, 100)
+        await put_numbered(sim, 0, 100)
         await asyncio.sleep(10)
         assert unreadable(sim) == (1, {1})
         await delete(sim, 1)
@@ -491,7 +503,7 @@ def test_listed_objects_whose_rows_are_gone_are_named() -> None:
 def test_accepted_damage_is_known_after_a_restart(restarts_first: bool) -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await put(sim, 100, BLOCK)
+        await put_numbered(sim, 100, BLOCK)
         await put_all(sim, range(60), 2500)
         await sim.run(lambda node: node.metadata.compact())
         await sim.stop()
@@ -522,13 +534,13 @@ def test_putting_the_newer_metadata_back_ends_the_loss(meanwhile: str) -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
         saved = await snapshot(sim)
-        await put(sim, 0, BLOCK)
+        await put_numbered(sim, 0, BLOCK)
         await sim.stop()
         newest = contents(sim.files, METALOG)
         put_back(sim.files, saved)
         await start(sim)
         if meanwhile == "a write":
-            await put(sim, 1, 100)
+            await put_numbered(sim, 1, 100)
         elif meanwhile == "a crash":
             sim.kill(power=False)
             await start(sim)
@@ -541,6 +553,6 @@ def test_putting_the_newer_metadata_back_ends_the_loss(meanwhile: str) -> None:
         for _ in range(2):
             assert kinds(sim) == (set() if meanwhile == "nothing" else {LossKind.WRITES_DISCARDED})
             await restart(sim)
-        assert await get(sim, 0) == content(0, BLOCK)
+        assert await get_numbered(sim, 0) == content(0, BLOCK)
 
     simulate(test)

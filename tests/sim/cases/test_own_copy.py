@@ -13,7 +13,7 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.own_copy import OwnObjects, own_storage
 from garage_lite.core.workers.table.anti_entropy import ROUND_SECONDS
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.loop import fast_forward
@@ -46,8 +46,7 @@ async def checking(cluster, number=0):
 
 
 async def write(cluster, number, key, content=b"small"):
-    request = PutRequest(BUCKET, key, Bytes(content))
-    await at(cluster, number, lambda node: node.objects.put(request))
+    await at(cluster, number, put, BUCKET, key, content)
 
 
 async def read_own(cluster, key):

@@ -30,12 +30,10 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node, Platform, running_node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, get_or_none, put
 from tests.seeds import seeds
-from tests.sim.cases.contents import content_of
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
@@ -104,7 +102,7 @@ class Client:
     async def _put(self, key: bytes) -> None:
         content = self._content()
         async with self._keys[key].becoming(content):
-            await self._node.objects.put(PutRequest(self._bucket, key, Bytes(content)))
+            await put(self._node, self._bucket, key, content)
 
     async def _complete(self, key: bytes) -> None:
         content = self._content() or b"parts are not empty"
@@ -136,7 +134,7 @@ async def check(node: Node, bucket: Bucket, keys: dict[bytes, Expected]) -> None
     """Check that every key has an allowed content, and treat that as acknowledged from now on."""
     listed = {entry.key for entry in (await node.listing.objects(bucket.id)).entries}
     for key, expected in keys.items():
-        content = await content_of(node, bucket, key)
+        content = await get_or_none(node, bucket, key)
         assert expected.may_be(content), f"{key!r} holds something else"
         assert (key in listed) == (content is not None), f"{key!r} is listed wrongly"
         expected.acked, expected.begun = content, []

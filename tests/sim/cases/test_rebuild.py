@@ -42,7 +42,7 @@ def reference(block: bytes, *, deleted: bool = False) -> Update:
     return Update(block_refs_prefix(block) + data_id(1), BlockRef(BUCKET.id, deleted).encode())
 
 
-async def fill(cluster: Cluster, count: int = FEW, size: int = SIZE) -> None:
+async def plant_blocks(cluster: Cluster, count: int = FEW, size: int = SIZE) -> None:
     """Give every node the same referenced blocks, without the cost of uploads."""
     blocks = [(named(plain), [plain]) for plain in (noise(n, size) for n in range(count))]
 
@@ -114,7 +114,7 @@ async def complete(cluster: Cluster, node: SimNode, count: int = FEW) -> None:
 )
 def test_one_sender_fills_its_link_and_reads_in_order(lose, count: int, size: int) -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster, count, size)
+        await plant_blocks(cluster, count, size)
         make_older(cluster.nodes[1])
         lost = cluster.loop.time()
         node = await lose(cluster)
@@ -134,7 +134,7 @@ def test_one_sender_fills_its_link_and_reads_in_order(lose, count: int, size: in
 
 def test_clients_do_not_wait_long_behind_a_rebuild_on_slow_links() -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster, 400)
+        await plant_blocks(cluster, 400)
         cluster.network.link_conditions.bytes_per_second = LINK / 10
         node = await lose_data_disk(cluster)
         began = await received(cluster, node, 250)
@@ -157,7 +157,7 @@ def test_clients_do_not_wait_long_behind_a_rebuild_on_slow_links() -> None:
 )
 def test_settings_set_the_pace(nodes, name: str, value: str, seconds) -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster)
+        await plant_blocks(cluster)
         for number in nodes:
             await at(cluster, number, lambda node: node.workers.variables.set(name, value))
         node = await lose_data_disk(cluster)
@@ -239,7 +239,7 @@ async def disk_is_full(cluster: Cluster) -> None:
 )
 def test_a_fault_in_the_middle_costs_no_block(fault, monkeypatch) -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster)
+        await plant_blocks(cluster)
         node = await lose_data_disk(cluster)
         await received(cluster, node, 5)
         assert queue_of(node)._is_bulk_running
@@ -252,7 +252,7 @@ def test_a_fault_in_the_middle_costs_no_block(fault, monkeypatch) -> None:
 
 def test_a_block_that_is_deleted_on_its_way_stays_queued_for_deletion() -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster)
+        await plant_blocks(cluster)
         asked = []
         reads = cluster.network.hold(
             lambda _, called, request: called == bulk.READ and not asked.extend(request.payload)
@@ -276,7 +276,7 @@ def test_the_queue_fetches_what_no_peer_lists(senders: str) -> None:
             else:
                 queue_of(node).store.files.writes_packs = False
                 await node.run(lambda one: one.storage.blocks.store.files.look_for_single_files())
-        await fill(cluster)
+        await plant_blocks(cluster)
         node = await lose_data_disk(cluster)
         await complete(cluster, node)
         assert queue_of(node).durations.count() >= FEW and not queue_of(node).failed
@@ -286,7 +286,7 @@ def test_the_queue_fetches_what_no_peer_lists(senders: str) -> None:
 
 def test_a_node_that_leaves_reads_its_packs_in_order() -> None:
     async def test(cluster: Cluster) -> None:
-        await fill(cluster, size=8000)
+        await plant_blocks(cluster, size=8000)
         old, new = cluster.nodes[2], cluster.add_node()
         await new.start()
         async with queue_of(new)._reading:  # it cannot fetch, so all blocks must be pushed

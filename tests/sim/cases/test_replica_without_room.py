@@ -16,7 +16,7 @@ from tests.sim.cases.limited_space import (
     fail_writes,
     give_room,
     limit,
-    put,
+    put_numbered,
     simulate,
     take_room,
 )
@@ -41,10 +41,10 @@ def test_nothing_is_downloaded_and_nothing_counts_as_failed(fault, bulk, monkeyp
         first, _, node = cluster.nodes
         await node.stop()
         for number in range(OBJECTS):
-            await put(first, number)
+            await put_numbered(first, number)
         await node.start()
         await take_room(node, fault)
-        await put(first, OBJECTS, BLOCK)
+        await put_numbered(first, OBJECTS, BLOCK)
         await cluster.until(lambda: queue_of(node).gate.reason, 120)
         await asyncio.sleep(130)
         queue = queue_of(node)
@@ -64,7 +64,7 @@ def test_a_disk_that_passes_every_check_and_refuses_every_block_is_tried_ever_le
         first, _, node = cluster.nodes
         fail_writes(node, errno.EIO, ".pack")
         for number in range(OBJECTS):
-            await put(first, number)
+            await put_numbered(first, number)
         await asyncio.sleep(200)
         queue, received = queue_of(node), queue_of(node).received
         await asyncio.sleep(100)
@@ -79,11 +79,11 @@ def test_a_disk_that_passes_every_check_and_refuses_every_block_is_tried_ever_le
 def test_deleted_blocks_make_room_while_fetches_are_paused():
     async def test(cluster):
         first, _, node = cluster.nodes
-        await put(first, 0, 24 * BLOCK)
+        await put_numbered(first, 0, 24 * BLOCK)
         await cluster.until(lambda: len(stored_blocks(node)) == 24)
         await limit(node, LIMIT)
         await node.stop()
-        await put(first, 1)
+        await put_numbered(first, 1)
         await node.start()
         await cluster.until(lambda: queue_of(node).gate.reason, 120)
         await delete(first, 0)
@@ -97,7 +97,7 @@ def test_deleted_blocks_make_room_while_fetches_are_paused():
 def test_a_block_that_no_node_has_is_reported_while_fetches_are_paused():
     async def test(cluster):
         first, _, node = cluster.nodes
-        await put(first, 0, BLOCK)
+        await put_numbered(first, 0, BLOCK)
         await cluster.until(lambda: all(map(stored_blocks, cluster.nodes)))
         await take_room(node, "limit")
         (name,) = stored_blocks(node)
@@ -118,7 +118,7 @@ def test_a_node_that_refuses_a_handoff_is_sent_one_block_after_each_pause():
         first, _, node = cluster.nodes
         await take_room(node, "ENOSPC")
         for number in range(OBJECTS):
-            await put(first, number)
+            await put_numbered(first, number)
         await asyncio.sleep(1)
         blocks, pushed = first.running.storage.blocks, []
         push = blocks.sender.push

@@ -21,16 +21,13 @@ from garage_lite.core.model.rowkeys import (
     object_prefix,
     object_row,
 )
-from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.complete import CompleteRequest
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.lookup import find
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload, get, put, put_multipart, put_part
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, collecting_afterwards
@@ -77,19 +74,8 @@ class Far:
         return result
 
 
-async def put(node: Node, key: bytes, size: int) -> object:
-    body = Bytes(bytes(size), chunk=256 * 1024)
-    return await node.objects.put(PutRequest(BUCKET, key, body))
-
-
-async def get(node: Node, key: bytes) -> bytes:
-    version = await node.objects.head(BUCKET.id, key)
-    stream = await node.objects.read(BUCKET.id, version, 0, version.size)
-    return b"".join([piece async for piece in stream])
-
-
-async def put_part(node: Node, request: PartRequest) -> UploadPart:
-    return await node.uploads.put_part(request)
+async def put_zeros(node: Node, key: bytes, size: int) -> object:
+    return await put(node, BUCKET, key, Bytes(bytes(size), chunk=256 * 1024))
 
 
 async def begin(node: Node, key: bytes) -> None:
@@ -104,11 +90,11 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
     far = Far(loop)
     await far.start()
     cost = far.cost
-    await cost("put 1 KB", lambda node: put(node, b"small", 1000))
-    await cost("put over", lambda node: put(node, b"small", 1001))
-    assert len(await cost("get 1 KB", lambda node: get(node, b"small"))) == 1001
-    await cost("put 100 KB", lambda node: put(node, b"middle", 100_000))
-    assert len(await cost("get 100 KB", lambda node: get(node, b"middle"), by=1)) == 100_000
+    await cost("put 1 KB", lambda node: put_zeros(node, b"small", 1000))
+    await cost("put over", lambda node: put_zeros(node, b"small", 1001))
+    assert len(await cost("get 1 KB", lambda node: get(node, BUCKET, b"small"))) == 1001
+    await cost("put 100 KB", lambda node: put_zeros(node, b"middle", 100_000))
+    assert len(await cost("get 100 KB", lambda node: get(node, BUCKET, b"middle"), by=1)) == 100_000
     await cost("head", lambda node: node.objects.head(BUCKET.id, b"small"))
     copy = CopyRequest(CopySource(BUCKET.id, b"small", authorize=None), BUCKET, b"copied")
     await cost("copy 1 KB", lambda node: node.copies.copy_object(copy))
@@ -122,16 +108,14 @@ async def scenario(loop: SimLoop) -> dict[str, float]:
     copy = CopyRequest(CopySource(BUCKET.id, b"middle", authorize=None), BUCKET, b"copied")
     await cost("copy 100 KB", lambda node: node.copies.copy_object(copy))
 
-    create = CreateUploadRequest(BUCKET, b"parts", "GK1")
-    upload, _ = await cost("create", lambda node: node.uploads.create(create))
-    part = PartRequest(BUCKET, b"parts", upload, 1, Bytes(bytes(50_000)))
-    stored = await cost("part", lambda node: node.uploads.put_part(part))
+    upload = await cost("create", lambda node: begin_upload(node, BUCKET, b"parts", "GK1"))
+    zeros = bytes(50_000)
+    part = await cost("part", lambda node: put_part(node, BUCKET, b"parts", upload, 1, zeros))
     for name in ("part of another's", "and its next"):
-        more = PartRequest(BUCKET, b"parts", upload, 2, Bytes(bytes(50_000)))
-        await cost(name, partial(put_part, request=more), by=1)
-    complete = CompleteRequest(BUCKET, b"parts", upload, [CompletedPart(1, stored.etag_text)])
+        await cost(name, lambda node: put_part(node, BUCKET, b"parts", upload, 2, zeros), by=1)
+    complete = CompleteRequest(BUCKET, b"parts", upload, [part])
     await cost("complete", lambda node: node.uploads.complete(complete))
-    assert len(await cost("get parts", lambda node: get(node, b"parts"), by=2)) == 50_000
+    assert len(await cost("get parts", lambda node: get(node, BUCKET, b"parts"), by=2)) == 50_000
 
     await cost("delete", lambda node: node.objects.delete(BUCKET, b"small"))
     with pytest.raises(NoSuchKey):
@@ -218,8 +202,8 @@ def test_a_copy_follows_what_it_has_seen_whatever_the_clocks(source, size, monke
             """Write with a timestamp so far ahead that no node's clock adopts it."""
             ahead = node.tables.next_timestamp() + 10**12
             above = asyncio.create_task(asyncio.sleep(0, ahead))
-            await node.objects.put(PutRequest(BUCKET, key, Bytes(b"x"), above=above))
-            await put(node, key, size)
+            await put(node, BUCKET, key, b"x", above=above)
+            await put_zeros(node, key, size)
 
         async def late_find(*arguments):
             await asyncio.sleep(1)
@@ -245,16 +229,12 @@ async def from_afar(loop: SimLoop) -> dict[str, float]:
     holder = await far.holder()
     other = (holder + 1) % 3
     for key, size in ((b"small", 1000), (b"middle", 50_000)):
-        await far.cluster.nodes[holder].run(partial(put, key=key, size=size))
-    create = CreateUploadRequest(BUCKET, b"parts", "GK1")
-    upload, _ = await far.cluster.nodes[holder].run(lambda node: node.uploads.create(create))
-    claims = []
-    for number in (1, 2):
-        part = PartRequest(BUCKET, b"parts", upload, number, Bytes(b"y" * 6_000_000))
-        stored = await far.cluster.nodes[holder].run(partial(put_part, request=part))
-        claims.append(CompletedPart(number, stored.etag_text))
+        await far.cluster.nodes[holder].run(partial(put_zeros, key=key, size=size))
+    sim, content = far.cluster.nodes[holder], b"y" * 6_000_000
+    upload = await sim.run(begin_upload, BUCKET, b"parts", "GK1")
+    claims = [await sim.run(put_part, BUCKET, b"parts", upload, n, content) for n in (1, 2)]
     complete = CompleteRequest(BUCKET, b"parts", upload, claims)
-    await far.cluster.nodes[holder].run(lambda node: node.uploads.complete(complete))
+    await sim.run(lambda node: node.uploads.complete(complete))
     for key in (b"small", b"middle", b"parts"):
         await far.cost(f"first bytes of {key.decode()}", partial(begin, key=key), by=other)
     for node in far.cluster.nodes:
@@ -279,12 +259,8 @@ async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
     content = b"y" * (5 << 20)
 
     async def store(node: Node) -> None:
-        upload, _ = await node.uploads.create(CreateUploadRequest(BUCKET, b"parts", "GK1"))
-        claims = []
-        for number in range(1, 13):
-            part = PartRequest(BUCKET, b"parts", upload, number, Bytes(content, 1 << 20))
-            claims.append(CompletedPart(number, (await put_part(node, part)).etag_text))
-        await node.uploads.complete(CompleteRequest(BUCKET, b"parts", upload, claims))
+        parts = (Bytes(content, 1 << 20) for _ in range(12))
+        await put_multipart(node, BUCKET, b"parts", *parts, initiator="GK1")
         await node.copies.copy_object(
             CopyRequest(CopySource(BUCKET.id, b"parts", authorize=None), BUCKET, b"run")
         )
@@ -292,7 +268,7 @@ async def parts_from_afar(loop: SimLoop) -> dict[str, float]:
     await far.cluster.nodes[holder].run(store)
     other = next(n.number for n in far.cluster.nodes if n.number != holder and not stored_blocks(n))
     for key in ("parts", "run"):
-        assert await far.cost(key, partial(get, key=key.encode()), by=other) == 12 * content
+        assert await far.cost(key, partial(get, bucket=BUCKET, key=key), by=other) == 12 * content
     for node in far.cluster.nodes:
         await node.stop()
     return far.costs

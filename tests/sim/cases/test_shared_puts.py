@@ -16,12 +16,11 @@ from garage_lite.core.ids import DataId
 from garage_lite.core.model.block_lists import BlockRef, Pending, PendingState
 from garage_lite.core.model.rowkeys import Table, block_ref_row, object_prefix
 from garage_lite.core.store.objects.one_block_cluster import WAIT_SECONDS
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.blocks_on_disk import named
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import ABSENT, BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks
 from tests.sim.harness.convergence import raw_rows
@@ -48,8 +47,7 @@ class WronglySigned(Bytes):
 
 def start(cluster, number, body=None, by=0, bucket=BUCKET, **options):
     body = body or Bytes(content(number), 8000)
-    request = PutRequest(bucket, b"%d" % number, body, **options)
-    return asyncio.create_task(at(cluster, by, lambda node: node.objects.put(request)))
+    return asyncio.create_task(at(cluster, by, put, bucket, b"%d" % number, body, **options))
 
 
 async def outcomes(puts):
@@ -58,12 +56,7 @@ async def outcomes(puts):
 
 
 async def read(cluster, number, by=1, bucket=BUCKET):
-    async def get(node):
-        version = await node.objects.head(bucket.id, b"%d" % number)
-        stream = await node.objects.read(bucket.id, version, 0, version.size)
-        return b"".join([piece async for piece in stream])
-
-    return await at(cluster, by, get)
+    return await at(cluster, by, get, bucket, b"%d" % number)
 
 
 def count_calls(cluster):

@@ -16,10 +16,10 @@ from tests.sim.cases.limited_space import (
     MINUTE,
     content,
     delete,
-    fill,
-    get,
+    fill_to_limit,
+    get_numbered,
     limit,
-    put,
+    put_numbered,
     simulate,
 )
 from tests.sim.cases.scripted import ABSENT, BUCKET
@@ -39,16 +39,16 @@ def test_a_limit_refuses_writes_until_objects_are_deleted(nodes: int) -> None:
         first = cluster.nodes[0]
         for sim in cluster.nodes:
             await limit(sim)
-        count, message = await fill(first)
+        count, message = await fill_to_limit(first)
         assert "storage limit reached" in message
         assert "2.1 MB" in message
         assert "within a minute" in message
         assert count >= 6
-        assert await get(cluster.nodes[-1], 0) == content(0, 4 * BLOCK)
+        assert await get_numbered(cluster.nodes[-1], 0) == content(0, 4 * BLOCK)
         for number in range(count):
             await delete(first, number)
         await cluster.until(lambda: not any(map(block_bytes, cluster.nodes)), MINUTE)
-        assert (await fill(first, first=100))[0] - 100 >= count - 1
+        assert (await fill_to_limit(first, first=100))[0] - 100 >= count - 1
 
     simulate(test, nodes)
 
@@ -61,7 +61,7 @@ def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: boo
         sim.files.has_holes = has_holes
         numbers = range(4 * cluster.pack_bytes // (size + 4096))
         for number in numbers:
-            await put(sim, number, size)
+            await put_numbered(sim, number, size)
         for number in numbers:
             if number % 3:
                 await delete(sim, number)
@@ -70,7 +70,7 @@ def test_packs_shrink_to_their_live_data_after_deletes(size: int, has_holes: boo
         assert len(stored_blocks(sim)) == len(numbers[::3])
         assert not wasted_space(sim.running.metadata, sim.files, cluster.pack_bytes, padding=0)
         for number in numbers[::3]:
-            assert await get(sim, number) == content(number, size)
+            assert await get_numbered(sim, number) == content(number, size)
 
     simulate(test, 1)
 
@@ -79,7 +79,7 @@ def test_concurrent_uploads_stay_within_the_limit() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
         await limit(sim)
-        puts = (put(sim, number, BLOCK) for number in range(64))
+        puts = (put_numbered(sim, number, BLOCK) for number in range(64))
         outcomes = await asyncio.gather(*puts, return_exceptions=True)
         assert {type(outcome) for outcome in outcomes} == {type(None), DiskFull}
         assert LIMIT // 2 < block_bytes(sim) <= LIMIT
@@ -93,24 +93,24 @@ def test_inline_objects_and_conditional_writes_respect_the_limit(nodes: int) -> 
         first = cluster.nodes[0]
         for sim in cluster.nodes:
             await limit(sim)
-        count, _ = await fill(first)
-        end, message = await fill(first, 3000, count)
+        count, _ = await fill_to_limit(first)
+        end, message = await fill_to_limit(first, 3000, count)
         assert "storage limit reached" in message
         # Padding differs between the nodes' packs, so the last node may still have some room.
         extra = itertools.count(1000)
         while any(used(sim) < LIMIT for sim in cluster.nodes):
             with pytest.raises(DiskFull):
-                await put(first, next(extra), 3000)
+                await put_numbered(first, next(extra), 3000)
         with pytest.raises(DiskFull):
-            await put(first, end + 1, 3000, ABSENT)
+            await put_numbered(first, end + 1, 3000, ABSENT)
         for sim in cluster.nodes:
-            assert await get(sim, end - 1) == content(end - 1, 3000)
+            assert await get_numbered(sim, end - 1) == content(end - 1, 3000)
             with pytest.raises(NoSuchKey):
-                await get(sim, end + 1)
+                await get_numbered(sim, end + 1)
         await delete(first, end - 1)
         for sim in cluster.nodes:
             await limit(sim, None)
-        await put(first, end)
+        await put_numbered(first, end)
 
     simulate(test, nodes)
 
@@ -120,10 +120,10 @@ def test_one_node_of_three_at_its_limit_stops_no_write_and_catches_up_later() ->
         full = cluster.nodes[0]
         await limit(full)
         for number in range(12):
-            await put(full, number)
+            await put_numbered(full, number)
         await asyncio.sleep(2 * MINUTE)
         assert block_bytes(full) <= LIMIT
-        assert await get(full, 11) == content(11, 4 * BLOCK)
+        assert await get_numbered(full, 11) == content(11, 4 * BLOCK)
         await limit(full, None)
         await cluster.until(lambda: len(stored_blocks(full)) == 48, 20 * MINUTE, pause=1)
 
@@ -133,11 +133,11 @@ def test_one_node_of_three_at_its_limit_stops_no_write_and_catches_up_later() ->
 def test_the_limit_and_the_count_survive_a_power_cut() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        await put(sim, 0)
+        await put_numbered(sim, 0)
         await limit(sim)
-        await put(sim, 1)
+        await put_numbered(sim, 1)
         await asyncio.sleep(5)
-        await put(sim, 2)
+        await put_numbered(sim, 2)
         sim.kill(power=True)
         await sim.start()
         assert sim.running is not None
@@ -163,8 +163,8 @@ def test_an_unusable_limit_changes_nothing(size: int) -> None:
 
 def test_data_deleted_before_the_disk_filled_is_removed_without_a_refused_write() -> None:
     async def test(cluster: Cluster) -> None:
-        await put(cluster.nodes[0], 0)
-        await put(cluster.nodes[0], 0, 10)
+        await put_numbered(cluster.nodes[0], 0)
+        await put_numbered(cluster.nodes[0], 0, 10)
         await asyncio.sleep(2 * MINUTE)
         assert all(map(stored_blocks, cluster.nodes))
         full = cluster.nodes[1]
@@ -180,7 +180,7 @@ def test_space_comes_back_while_a_node_is_down(down: int) -> None:
     async def test(cluster: Cluster) -> None:
         full = cluster.nodes[down - 1]
         await limit(full)
-        await put(full, 0)
+        await put_numbered(full, 0)
         await cluster.nodes[down].stop()
         await delete(full, 0)
         await cluster.until(lambda: not block_bytes(full), MINUTE)
@@ -194,8 +194,8 @@ def test_a_node_that_cannot_report_its_reads_keeps_the_usual_delay() -> None:
         assert old.running is not None
         del old.running.cluster.endpoints.handlers[CLOSE]
         await limit(full)
-        await put(full, 0, 10 * BLOCK)
-        reading = asyncio.create_task(get(old, 0, pause=12))
+        await put_numbered(full, 0, 10 * BLOCK)
+        reading = asyncio.create_task(get_numbered(old, 0, pause=12))
         await asyncio.sleep(1)
         await delete(full, 0)
         assert await reading == content(0, 10 * BLOCK)
@@ -209,7 +209,7 @@ def test_a_read_that_starts_after_the_early_cascade_is_refused_before_its_first_
     async def test(cluster: Cluster) -> None:
         full, _, late = cluster.nodes
         await limit(full)
-        await put(full, 0)
+        await put_numbered(full, 0)
         version = await late.run(lambda node: node.objects.head(BUCKET.id, b"0"))
         await delete(full, 0)
         await full.run(lambda node: node.storage.blocks.leases.close_to_readers([version.id]))
@@ -224,15 +224,15 @@ def test_a_read_and_a_backup_keep_their_blocks_on_a_single_node() -> None:
         (sim,) = cluster.nodes
         assert sim.running is not None
         await limit(sim)
-        await put(sim, 0, 10 * BLOCK)
-        reading = asyncio.create_task(get(sim, 0, pause=12))
+        await put_numbered(sim, 0, 10 * BLOCK)
+        reading = asyncio.create_task(get_numbered(sim, 0, pause=12))
         await asyncio.sleep(1)
         await delete(sim, 0)
         assert await reading == content(0, 10 * BLOCK)
         with sim.running.storage.blocks.store.leases.hold_all_blocks():
             await asyncio.sleep(2 * MINUTE)
             assert len(stored_blocks(sim)) == 10
-            assert "Space will be freed shortly" in (await fill(sim, first=1))[1]
+            assert "Space will be freed shortly" in (await fill_to_limit(sim, first=1))[1]
             before = len(stored_blocks(sim))
         await cluster.until(lambda: len(stored_blocks(sim)) <= before - 10, MINUTE)
 
@@ -243,13 +243,13 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
         await limit(sim)
-        await put(sim, 0)
+        await put_numbered(sim, 0)
         of_deleted = set(stored_blocks(sim))
         await sim.run(lambda node: node.workers.snapshot_hold.begin())
         await delete(sim, 0)
         await asyncio.sleep(2 * MINUTE)
         assert set(stored_blocks(sim)) == of_deleted
-        await fill(sim, first=1)
+        await fill_to_limit(sim, first=1)
         await cluster.until(lambda: not of_deleted & set(stored_blocks(sim)), MINUTE)
 
     simulate(test, 1)
@@ -259,12 +259,12 @@ def test_no_space_is_promised_for_a_refused_block() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
         await limit(sim, LIMIT + 2 * BLOCK)
-        count, _ = await fill(sim, BLOCK)
+        count, _ = await fill_to_limit(sim, BLOCK)
         await asyncio.sleep(MINUTE)
         await limit(sim, used(sim) + BLOCK // 2)  # there is room for the rows, but not the block
-        assert (await fill(sim, BLOCK, count))[0] == count
+        assert (await fill_to_limit(sim, BLOCK, count))[0] == count
         await asyncio.sleep(5)
-        assert "will be freed shortly" not in (await fill(sim, BLOCK, count))[1]
+        assert "will be freed shortly" not in (await fill_to_limit(sim, BLOCK, count))[1]
 
     simulate(test, 1)
 
@@ -276,7 +276,7 @@ def test_no_space_is_promised_once_a_refused_upload_is_rolled_back(nodes: int) -
         for sim in cluster.nodes:
             await limit(sim)
         with pytest.raises(DiskFull):
-            await put(first, 0, 2 * LIMIT)
+            await put_numbered(first, 0, 2 * LIMIT)
         assert first.running is not None and block_bytes(first)
         await cluster.until(lambda: not block_bytes(first), MINUTE)
         await asyncio.sleep(1)
@@ -291,14 +291,14 @@ def test_deleted_inline_objects_make_room(nodes: int) -> None:
         first = cluster.nodes[0]
         for sim in cluster.nodes:
             await limit(sim)
-        start, _ = await fill(first, BLOCK)
+        start, _ = await fill_to_limit(first, BLOCK)
         await delete(first, 0)
         await delete(first, 1)
         await asyncio.sleep(MINUTE)
-        end, _ = await fill(first, 3000, start)
+        end, _ = await fill_to_limit(first, 3000, start)
         for number in range(start, end):
             await delete(first, number)
         await asyncio.sleep(MINUTE)
-        assert (await fill(first, 3000, end))[0] - end >= 0.7 * (end - start) > 20
+        assert (await fill_to_limit(first, 3000, end))[0] - end >= 0.7 * (end - start) > 20
 
     simulate(test, nodes)

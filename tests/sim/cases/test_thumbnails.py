@@ -180,7 +180,7 @@ def test_none_is_stored_beside_an_older_node_or_during_a_trial() -> None:
 def test_a_full_disk_refuses_it_and_keeps_nothing() -> None:
     async def test(cluster: Cluster) -> None:
         (node,), bucket = cluster.nodes, limited_space.BUCKET
-        await limited_space.put(node, 0, limited_space.LIMIT + 1)
+        await limited_space.put_numbered(node, 0, limited_space.LIMIT + 1)
         await limited_space.limit(node)
         version = await node.run(lambda each: each.objects.head(bucket.id, b"0"))
         before = in_use(cluster)

@@ -10,8 +10,7 @@ from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.vault import VAULT_RULE
-from garage_lite.core.store.objects.requests import PutRequest
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimClock, run
 
@@ -27,11 +26,9 @@ class FastClock(SimClock):
         return super().monotonic_us() + self.passed_us
 
 
-async def fill(node):
+async def make_vault(node):
     made = await node.buckets.create(global_alias="vault", object_lock=True)
-    version = await node.objects.put(
-        PutRequest(await node.catalog.find("vault"), b"k", Bytes(b"x"))
-    )
+    version = await put(node, "vault", b"k", b"x")
     await node.buckets.set_object_lock(made, DefaultRetention(LockMode.COMPLIANCE, 5))
     rules = build_document([{"id": VAULT_RULE, "enabled": True, "abort_days": 7}])
     await node.buckets.configure(made, {"lifecycle": rules})
@@ -71,7 +68,7 @@ def test_no_clocks_shorten_the_days(stepping, restart):
             with pytest.raises(ObjectLocked):
                 await delete(version)
 
-        version = await cluster.nodes[0].run(fill)
+        version = await cluster.nodes[0].run(make_vault)
         await wait(100)
         await is_locked()
         await cluster.nodes[2].stop()

@@ -24,11 +24,10 @@ from garage_lite.core.model.rowkeys import bucket_state_row, object_prefix
 from garage_lite.core.store.catalog import versioning
 from garage_lite.core.store.catalog.versioning import set_versioning
 from garage_lite.core.store.objects.delete import DeleteResult
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import get, put
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, fast_forward, run
 from tests.sim.harness.network import LinkConditions
@@ -62,7 +61,7 @@ class Scene:
             bucket_id = await node.buckets.create(global_alias="photos")
             bucket = node.catalog.bucket_by_id(bucket_id)
             for key in (KEY, b"other"):
-                await node.objects.put(PutRequest(bucket, key, Bytes(bytes(50_001))))
+                await put(node, bucket, key, bytes(50_001))
             return bucket
 
         await asyncio.sleep(2)  # wait until each node has learned what the others lack
@@ -87,9 +86,7 @@ class Scene:
 
     async def read(self, number: int, version_id: str) -> bytes:
         async def work(node: Node) -> bytes:
-            version = await node.objects.head(self.before.id, KEY, version_id)
-            stream = await node.objects.read(self.before.id, version, 0, version.size)
-            return b"".join([piece async for piece in stream])
+            return await get(node, self.before, KEY, version_id)
 
         return await self.at(number, work)
 
@@ -196,7 +193,7 @@ class Busy:
         bucket = await node.catalog.find("photos")
         await asyncio.sleep(self.chance.uniform(0, 3))
         content = self.chance.randbytes(self.chance.choice([20, 9_000]))
-        version = await node.objects.put(PutRequest(bucket, KEY, Bytes(content)))
+        version = await put(node, bucket, KEY, content)
         if not version.null:
             self.kept[version.version_id] = content
 

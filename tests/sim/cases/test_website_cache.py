@@ -21,14 +21,12 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.model.website import CACHE_SECONDS
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.website_cache import STREAMED_SECONDS_MAX
 from garage_lite.core.store.versions.recovery import copy_to_current, undelete
 from garage_lite.web.site.service import NoSite, SiteContext, SiteService
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, open_upload, put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import fast_forward, run
 from tests.sim.harness.network import LinkConditions
@@ -57,8 +55,9 @@ class Site:
     async def put(self, key, content, control=None, by=None, **more):
         headers = (("cache-control", control),) if control else ()
         body = Bytes(content, chunk=1 << 18)
-        request = PutRequest(self.bucket, key.encode(), body, headers=headers, **more)
-        return await (by or self.other).run(lambda node: node.objects.put(request))
+        return await (by or self.other).run(
+            put, self.bucket, key.encode(), body, headers=headers, **more
+        )
 
     async def visit(self, path, method="GET", **headers):
         given = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -248,9 +247,7 @@ async def test_every_write_through_this_node_is_visible_at_once(site):
     await node.copies.copy_object(CopyRequest(source, site.bucket, b"a"))
     await site.shows("/a", b"copy")
     for is_repeated in (False, True):
-        upload, _ = await node.uploads.create(CreateUploadRequest(site.bucket, b"a", "GK1"))
-        part = await node.uploads.put_part(PartRequest(site.bucket, b"a", upload, 1, Bytes(b"mp")))
-        request = CompleteRequest(site.bucket, b"a", upload, [CompletedPart(1, part.etag_text)])
+        request = await open_upload(node, site.bucket, b"a", b"mp", initiator="GK1")
         for work, wanted in (
             (lambda each, request=request: each.uploads.complete(request), b"mp"),
             (lambda each: each.objects.delete(site.bucket, b"a"), 404),

@@ -10,7 +10,6 @@ import pytest
 from garage_lite.core.cluster.table.paxos_acceptor import LEARN
 from garage_lite.core.cluster.table.service import READ, WRITE, ReadOp, RowService
 from garage_lite.core.crdt import Lww
-from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.hlc import MAX_LEAD_US
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
@@ -24,16 +23,14 @@ from garage_lite.core.model.rowkeys import (
     object_row,
 )
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.store.multipart.service import PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.lifecycle_scan import expire_current
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload, get_or_none, put, put_multipart
 from tests.sim.cases import scripted
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
-from tests.sim.harness.clients import content
 from tests.sim.workloads.pairs import small_and_late
 
 SUSPENDED = Bucket(BucketId(b"s" * 32), 0, versioning=Lww(1, int(Versioning.SUSPENDED)))
@@ -45,18 +42,6 @@ async def add_bucket(cluster, bucket):
     row = Update(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
     await at(cluster, 0, lambda node: node.tables.write([row]))
     await asyncio.sleep(2)
-
-
-def put(cluster, number, bucket, key, body, guard=None):
-    request = PutRequest(bucket, key, Bytes(body), guard=guard)
-    return at(cluster, number, lambda node: node.objects.put(request))
-
-
-async def get(cluster, number, bucket, key):
-    try:
-        return await at(cluster, number, lambda node: content(node, bucket, key))
-    except NoSuchKey:
-        return None
 
 
 async def reconnect(cluster):
@@ -78,17 +63,14 @@ def writes(node, bucket):
     """Return each kind of write as a function of the key, with the content that it leaves."""
 
     def putting(body):
-        return lambda key: node.objects.put(PutRequest(bucket, key, Bytes(body)))
+        return lambda key: put(node, bucket, key, body)
 
     def copying(source):
         request = CopyRequest(CopySource(bucket.id, source, authorize=None), bucket, b"")
         return lambda key: node.copies.copy_object(replace(request, key=key))
 
     async def complete(key):
-        upload, _ = await node.uploads.create(CreateUploadRequest(bucket, key, "GK1"))
-        part = await node.uploads.put_part(PartRequest(bucket, key, upload, 1, Bytes(LARGE)))
-        claims = [CompletedPart(1, part.etag_text)]
-        await node.uploads.complete(CompleteRequest(bucket, key, upload, claims))
+        await put_multipart(node, bucket, key, LARGE, initiator="GK1")
 
     async def expire(key):
         version = await node.objects.head(bucket.id, key)
@@ -129,19 +111,19 @@ def ignore_newest_only(monkeypatch):
 def test_every_write_follows_a_missed_one_from_a_faster_clock(bucket, older_replicas, monkeypatch):
     async def test(cluster):
         await add_bucket(cluster, bucket)
-        await put(cluster, 0, bucket, b"small", SMALL)
-        await put(cluster, 0, bucket, b"large", LARGE)
+        await at(cluster, 0, put, bucket, b"small", SMALL)
+        await at(cluster, 0, put, bucket, b"large", LARGE)
         kinds = writes(cluster.nodes[2].running, bucket)
         cluster.isolate([2])
         for number, key in enumerate(kinds):
             # Each is further ahead, so that what node 2 learns from one key is no use for the next.
             cluster.nodes[0].clock.skew_us += 300_000_000
             for _ in range(1 + number % 2 * 4):  # An older replica omits a key with many versions.
-                await put(cluster, 0, bucket, key, b"earlier")
+                await at(cluster, 0, put, bucket, key, b"earlier")
         await reconnect(cluster)
         for key, (write, expected) in kinds.items():
             await at(cluster, 2, lambda _, write=write, key=key: write(key))
-            assert await get(cluster, 1, bucket, key) == expected, key
+            assert await at(cluster, 1, get_or_none, bucket, key) == expected, key
 
     if older_replicas:
         ignore_newest_only(monkeypatch)
@@ -151,9 +133,8 @@ def test_every_write_follows_a_missed_one_from_a_faster_clock(bucket, older_repl
 
 def test_a_part_and_an_attribute_follow_missed_ones_from_a_faster_clock():
     async def test(cluster):
-        create = CreateUploadRequest(BUCKET, b"key", "GK1")
-        upload, _ = await at(cluster, 0, lambda node: node.uploads.create(create))
-        await put(cluster, 0, BUCKET, b"key", SMALL)
+        upload = await at(cluster, 0, begin_upload, BUCKET, b"key", "GK1")
+        await at(cluster, 0, put, BUCKET, b"key", SMALL)
 
         async def write(node, text):
             await node.uploads.put_part(PartRequest(BUCKET, b"key", upload, 1, Bytes(text)))
@@ -183,10 +164,10 @@ def test_the_timestamp_read_includes_an_undecided_write(older_replicas, monkeypa
         assert await at(cluster, 1, lambda node: node.tables.active.newest_clocks([prefix])) == {
             prefix: 0
         }
-        await put(cluster, 1, BUCKET, b"key", b"last")
+        await at(cluster, 1, put, BUCKET, b"key", b"last")
         learning.let_go()
         await reconnect(cluster)
-        assert await get(cluster, 0, BUCKET, b"key") == b"last"
+        assert await at(cluster, 0, get_or_none, BUCKET, b"key") == b"last"
 
     if older_replicas:
         ignore_newest_only(monkeypatch)
@@ -205,8 +186,8 @@ def test_a_key_far_in_the_future_is_overwritten_without_advancing_the_clock():
         future = cluster.nodes[0].clock.now_us() + 100 * MAX_LEAD_US
         await at(cluster, 0, lambda node: node.tables.write(planted(b"key", future, b"earlier")))
         for number in (1, 1, 2):
-            await put(cluster, number, BUCKET, b"key", b"%d" % number)
-            assert await get(cluster, 0, BUCKET, b"key") == b"%d" % number
+            await at(cluster, number, put, BUCKET, b"key", b"%d" % number)
+            assert await at(cluster, 0, get_or_none, BUCKET, b"key") == b"%d" % number
         assert all(node.running.tables.timestamps.newest < future for node in cluster.nodes)
 
     run_on(test)
@@ -233,7 +214,7 @@ def test_a_listed_version_stays_visible_if_it_is_replaced_during_read_repair():
         assert [entry.key for entry in (await listing).entries] == [b"key"]
         await reconnect(cluster)
         cluster.isolate([0])
-        assert await get(cluster, 2, BUCKET, b"key") == b"newer"
+        assert await at(cluster, 2, get_or_none, BUCKET, b"key") == b"newer"
 
     with small_and_late():
         run_on(test)
@@ -245,7 +226,7 @@ def test_a_write_that_a_versioning_change_rejects_keeps_its_place(deletes, condi
     """It is read and overwritten while it is in flight, and then has to be sent again."""
 
     async def test(cluster):
-        await put(cluster, 0, BUCKET, b"key", b"first")
+        await at(cluster, 0, put, BUCKET, b"key", b"first")
         writer, others = cluster.nodes[0].id, cluster.ids([1, 2])
         slow = cluster.network.hold(
             lambda node, called, call: (
@@ -255,18 +236,18 @@ def test_a_write_that_a_versioning_change_rejects_keeps_its_place(deletes, condi
         writing = asyncio.ensure_future(
             at(cluster, 0, lambda node: node.objects.delete(BUCKET, b"key"))
             if deletes
-            else put(cluster, 0, BUCKET, b"key", b"slow")
+            else at(cluster, 0, put, BUCKET, b"key", b"slow")
         )
         await slow.met.wait()
-        assert await get(cluster, 0, BUCKET, b"key") == (None if deletes else b"slow")
+        assert await at(cluster, 0, get_or_none, BUCKET, b"key") == (None if deletes else b"slow")
         guard = WriteCondition(if_none_match="*") if deletes else WriteCondition(if_match="*")
-        await put(cluster, 1, BUCKET, b"key", b"last", guard if conditional else None)
+        await at(cluster, 1, put, BUCKET, b"key", b"last", guard=guard if conditional else None)
         await at(
             cluster, 1, lambda node: node.buckets.set_versioning(BUCKET.id, Versioning.ENABLED)
         )
         slow.let_go()
         await writing
-        assert await get(cluster, 2, BUCKET, b"key") == b"last"
+        assert await at(cluster, 2, get_or_none, BUCKET, b"key") == b"last"
 
     run_on(test)
 
@@ -279,12 +260,12 @@ def test_writes_to_a_busy_key_take_two_round_trips_whatever_the_clocks():
         async def client(number):
             await asyncio.sleep(number / 50)
             for _ in range(4):
-                write = put(cluster, number % 3, BUCKET, b"key", b"%d" % number)
+                write = at(cluster, number % 3, put, BUCKET, b"key", b"%d" % number)
                 costs.append(await round_trips(cluster, write))
 
         costs = []
         for number in range(3):  # Each node takes its settings lease first.
-            await put(cluster, number, BUCKET, b"key", SMALL)
+            await at(cluster, number, put, BUCKET, b"key", SMALL)
         await asyncio.gather(*map(client, range(9)))
         assert max(costs) <= 2.1
 
@@ -295,9 +276,9 @@ def test_writes_to_a_busy_key_take_two_round_trips_whatever_the_clocks():
 def test_quotas_and_long_histories_cost_no_further_round_trip():
     async def test(cluster):
         await add_bucket(cluster, LIMITED)
-        await put(cluster, 0, LIMITED, b"key", SMALL)
+        await at(cluster, 0, put, LIMITED, b"key", SMALL)
         await asyncio.sleep(1)
-        assert await round_trips(cluster, put(cluster, 0, LIMITED, b"key", SMALL)) == 2
+        assert await round_trips(cluster, at(cluster, 0, put, LIMITED, b"key", SMALL)) == 2
         keys = [DeleteKey(b"%d" % number) for number in range(100)]
         for _ in range(6):
             deletion = at(cluster, 0, lambda node: node.objects.delete_many(VERSIONED, keys))

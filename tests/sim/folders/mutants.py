@@ -12,7 +12,7 @@ from garage_lite.core.store.files.following import Fate, Plan
 from garage_lite.core.store.files.history import History
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import ShareLinks
-from tests.core.store.world import Bytes
+from tests.objects import Bytes
 
 _move, _pack = transfer.Transfers.move, Plan.pack
 

@@ -48,7 +48,7 @@ from garage_lite.core.workers.folders import record, tasks
 from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes
 from tests.sim.folders import model
 from tests.sim.folders.model import ADMIN, KEY, VISITOR, Job, Place
 from tests.sim.folders.story import Progress, Story

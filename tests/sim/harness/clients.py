@@ -38,7 +38,7 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, begin_upload, get
 from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
 from tests.sim.harness.history import Kind, Operation, Outcome
 
@@ -168,7 +168,7 @@ class Client:
 
         async def read(node: Node) -> int | None:
             try:
-                return value_of(await content(node, self.bucket, key.encode()))
+                return value_of(await get(node, self.bucket, key.encode()))
             except NoSuchKey:
                 return None
 
@@ -214,7 +214,7 @@ class Client:
 
         async def parts(node: Node) -> tuple[int, CompleteRequest]:
             key = target.encode()
-            upload, _ = await node.uploads.create(CreateUploadRequest(self.bucket, key, "GK"))
+            upload = await begin_upload(node, self.bucket, key)
             named = CopySource(self.bucket.id, source.encode(), authorize=None)
             whole = CopyPartRequest(named, self.bucket, key, upload, 1)
             version = await node.copies.source_of_part(whole)
@@ -450,10 +450,3 @@ class Client:
         if self._home is not None:
             return self._cluster.nodes[self._home]
         return self.random.choice(self._cluster.up() or self._cluster.nodes)
-
-
-async def content(node: Node, bucket: Bucket, key: bytes) -> bytes:
-    """Return the object's content. Raises NoSuchKey."""
-    version = await node.objects.head(bucket.id, key)
-    stream = await node.objects.read(bucket.id, version, 0, version.size)
-    return b"".join([piece async for piece in stream])

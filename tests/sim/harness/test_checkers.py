@@ -22,7 +22,7 @@ from tests.sim.harness.history import Kind, Operation, Outcome
 OK, UNKNOWN, REFUSED, FAILED = Outcome.OK, Outcome.UNKNOWN, Outcome.REFUSED, Outcome.FAILED
 
 
-def put(value: int, begin: float, end: float, outcome: Outcome = OK, key: str = "k") -> Operation:
+def wrote(value: int, begin: float, end: float, outcome: Outcome = OK, key: str = "k") -> Operation:
     return Operation("a", Kind.PUT, key, begin, value, end=end, outcome=outcome)
 
 
@@ -30,7 +30,7 @@ def delete(begin: float, end: float, outcome: Outcome = OK, key: str = "k") -> O
     return Operation("a", Kind.DELETE, key, begin, end=end, outcome=outcome)
 
 
-def get(found: int | None, begin: float, end: float) -> Operation:
+def saw(found: int | None, begin: float, end: float) -> Operation:
     return Operation("b", Kind.GET, "k", begin, end=end, outcome=OK, found=found)
 
 
@@ -49,50 +49,50 @@ def listing(found: set[str], begin: float, end: float) -> Operation:
 
 
 GOOD = {
-    "one after another": [put(1, 0, 1), get(1, 2, 3), delete(4, 5), get(None, 6, 7)],
-    "a read beside a write sees either": [put(1, 0, 5), get(None, 1, 2), get(1, 3, 4)],
+    "one after another": [wrote(1, 0, 1), saw(1, 2, 3), delete(4, 5), saw(None, 6, 7)],
+    "a read beside a write sees either": [wrote(1, 0, 5), saw(None, 1, 2), saw(1, 3, 4)],
     "an unknown write shows late": [
-        put(1, 0, 1),
-        put(2, 2, 3, UNKNOWN),
-        get(1, 4, 5),
-        get(2, 6, 7),
+        wrote(1, 0, 1),
+        wrote(2, 2, 3, UNKNOWN),
+        saw(1, 4, 5),
+        saw(2, 6, 7),
     ],
-    "an unknown write never shows": [put(1, 0, 1), put(2, 2, 3, UNKNOWN), get(1, 4, 5)],
-    "a failed write did nothing": [put(1, 0, 1), put(2, 2, 3, FAILED), get(1, 4, 5)],
-    "of two creators one wins": [create(1, 0, 3), create(2, 1, 2, REFUSED), get(1, 4, 5)],
-    "created again after a delete": [create(1, 0, 1), delete(2, 3), create(2, 4, 5), get(2, 6, 7)],
-    "a swap of what is there": [put(1, 0, 1), swap(2, 1, 2, 3), swap(3, 1, 4, 5, REFUSED)],
+    "an unknown write never shows": [wrote(1, 0, 1), wrote(2, 2, 3, UNKNOWN), saw(1, 4, 5)],
+    "a failed write did nothing": [wrote(1, 0, 1), wrote(2, 2, 3, FAILED), saw(1, 4, 5)],
+    "of two creators one wins": [create(1, 0, 3), create(2, 1, 2, REFUSED), saw(1, 4, 5)],
+    "created again after a delete": [create(1, 0, 1), delete(2, 3), create(2, 4, 5), saw(2, 6, 7)],
+    "a swap of what is there": [wrote(1, 0, 1), swap(2, 1, 2, 3), swap(3, 1, 4, 5, REFUSED)],
     "an unknown swap explains a refusal": [
-        put(1, 0, 1),
+        wrote(1, 0, 1),
         swap(2, 1, 2, 3, UNKNOWN),
         swap(3, 1, 4, 5, REFUSED),
-        get(2, 6, 7),
+        saw(2, 6, 7),
     ],
 }
 
 BAD = {
-    "a lost write": [put(1, 0, 1), get(None, 2, 3)],
-    "a stale read": [put(1, 0, 1), put(2, 2, 3), get(1, 4, 5)],
-    "a deleted object is back": [put(1, 0, 1), delete(2, 3), get(1, 4, 5)],
-    "a value from the future": [get(1, 0, 1), put(1, 2, 3)],
-    "a failed write shows": [put(1, 0, 1), put(2, 2, 3, FAILED), get(2, 4, 5)],
+    "a lost write": [wrote(1, 0, 1), saw(None, 2, 3)],
+    "a stale read": [wrote(1, 0, 1), wrote(2, 2, 3), saw(1, 4, 5)],
+    "a deleted object is back": [wrote(1, 0, 1), delete(2, 3), saw(1, 4, 5)],
+    "a value from the future": [saw(1, 0, 1), wrote(1, 2, 3)],
+    "a failed write shows": [wrote(1, 0, 1), wrote(2, 2, 3, FAILED), saw(2, 4, 5)],
 }
 
 NOT_LINEARIZABLE = BAD | {
     "two creators win": [create(1, 0, 3), create(2, 1, 2)],
-    "a creator wins over an object": [put(1, 0, 1), create(2, 2, 3)],
+    "a creator wins over an object": [wrote(1, 0, 1), create(2, 2, 3)],
     "a creator is refused by nothing": [create(1, 0, 1, REFUSED)],
-    "a swap of what is no longer there": [put(1, 0, 1), put(2, 2, 3), swap(3, 1, 4, 5)],
-    "a swap is refused what is there": [put(1, 0, 1), swap(3, 1, 4, 5, REFUSED)],
-    "reads go back": [put(1, 0, 1), put(2, 2, 9), get(2, 3, 4), get(1, 5, 6)],
+    "a swap of what is no longer there": [wrote(1, 0, 1), wrote(2, 2, 3), swap(3, 1, 4, 5)],
+    "a swap is refused what is there": [wrote(1, 0, 1), swap(3, 1, 4, 5, REFUSED)],
+    "reads go back": [wrote(1, 0, 1), wrote(2, 2, 9), saw(2, 3, 4), saw(1, 5, 6)],
     "an unknown write takes effect twice": [
-        put(2, 0, 1, UNKNOWN),
-        get(2, 2, 3),
-        put(3, 4, 5),
-        get(3, 6, 7),
-        get(2, 8, 9),
+        wrote(2, 0, 1, UNKNOWN),
+        saw(2, 2, 3),
+        wrote(3, 4, 5),
+        saw(3, 6, 7),
+        saw(2, 8, 9),
     ],
-    "a lost swap": [put(1, 0, 1), swap(2, 1, 2, 3), get(1, 4, 5)],
+    "a lost swap": [wrote(1, 0, 1), swap(2, 1, 2, 3), saw(1, 4, 5)],
 }
 
 
@@ -113,8 +113,8 @@ def test_bad_reads_are_seen(name: str) -> None:
 
 
 def test_keys_are_told_apart() -> None:
-    assert not_linearizable([put(1, 0, 1, key="other"), get(None, 2, 3)]) == []
-    assert len(not_linearizable([put(1, 0, 1), get(None, 2, 3), put(1, 0, 1, key="o")])) == 1
+    assert not_linearizable([wrote(1, 0, 1, key="other"), saw(None, 2, 3)]) == []
+    assert len(not_linearizable([wrote(1, 0, 1), saw(None, 2, 3), wrote(1, 0, 1, key="o")])) == 1
 
 
 def in_order(operations: list[Operation]) -> bool:
@@ -154,21 +154,21 @@ def test_the_search_agrees_with_trying_all_orders() -> None:
             end = begin + chance.uniform(0, 3)
             kind = chance.choice(("put", "get", "create", "delete"))
             if kind == "put":
-                operations.append(put(value, begin, end, chance.choice((OK, OK, UNKNOWN))))
+                operations.append(wrote(value, begin, end, chance.choice((OK, OK, UNKNOWN))))
             elif kind == "delete":
                 operations.append(delete(begin, end))
             elif kind == "create":
                 outcome = chance.choice((OK, REFUSED, UNKNOWN))
                 operations.append(create(value, begin, end, outcome))
             else:
-                operations.append(get(chance.choice((None, 1, 2, 3)), begin, end))
+                operations.append(saw(chance.choice((None, 1, 2, 3)), begin, end))
         verdicts.append(in_order(operations))
         assert (not_linearizable(operations) == []) is verdicts[-1], operations
     assert 30 < sum(verdicts) < 270
 
 
 def test_listings() -> None:
-    history = [put(1, 0, 1), put(2, 0, 1, key="gone"), delete(2, 3, key="gone")]
+    history = [wrote(1, 0, 1), wrote(2, 0, 1, key="gone"), delete(2, 3, key="gone")]
     assert wrong_listings([*history, listing({"k"}, 4, 5)]) == []
     assert "misses k" in wrong_listings([*history, listing(set(), 4, 5)])[0]
     assert "shows gone" in wrong_listings([*history, listing({"k", "gone"}, 4, 5)])[0]

@@ -19,9 +19,8 @@ from garage_lite.core.cluster.table.service import WRITE
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import partition_of
 from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.checkers import both_ended
 from tests.sim.harness.clients import Client
@@ -233,7 +232,7 @@ async def a_reader_is_slow(run: Run) -> None:
     content = run.random.randbytes(LONG_BYTES)
 
     async def write(node: Node) -> None:
-        await node.objects.put(PutRequest(run.bucket, b"key", Bytes(content)))
+        await put(node, run.bucket, b"key", content)
 
     async def slowly(node: Node) -> bytes:
         version = await node.objects.head(run.bucket.id, b"key")

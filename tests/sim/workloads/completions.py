@@ -14,7 +14,7 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.pairs import NODES
 

@@ -18,10 +18,10 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.object_lock.configuration import LockMode, may_hold_locks
 from garage_lite.core.model.object_lock.retention import Retention, lock_of
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices, remove_noncurrent
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.faults import DAY_US
 from tests.sim.harness.loop import SimClock
@@ -83,7 +83,7 @@ class _Locks:
         if not may_hold_locks(bucket):
             self.stale = bucket
         body = Bytes(self.run.random.randbytes(self.run.random.choice((20, 20, 9000))))
-        version = await node.objects.put(PutRequest(bucket, KEY, body, guard=guard))
+        version = await put(node, bucket, KEY, body, guard=guard)
         self.versions.append(version)
 
     async def enable(self, node: Node) -> None:

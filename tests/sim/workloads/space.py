@@ -8,9 +8,8 @@ from typing import Final
 from garage_lite.core.cluster.block.service import PUT, REFER
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import MIB
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.aborts import LONG_BYTES
@@ -24,11 +23,6 @@ async def make_short(run: Run, number: int) -> None:
     await run.cluster.nodes[number].run(lambda node: node.space.set_limit(32 * MIB))
 
 
-async def put(run: Run, key: bytes, content: bytes) -> None:
-    request = PutRequest(run.bucket, key, Bytes(content))
-    await run.cluster.nodes[0].run(lambda node: node.objects.put(request))
-
-
 async def delete(run: Run, key: bytes) -> None:
     await run.cluster.nodes[0].run(lambda node: node.objects.delete(run.bucket, key))
 
@@ -38,10 +32,10 @@ async def space_is_short(run: Run) -> None:
     reader, full = outsider(run), run.cluster.nodes[run.random.randrange(4)]
     content = run.random.randbytes(LONG_BYTES)
     await make_short(run, full.number)
-    await put(run, b"read", content)
+    await run.cluster.nodes[0].run(put, run.bucket, b"read", content)
     await asyncio.sleep(5)
     of_read = set(stored_blocks(full))
-    await put(run, b"unread", run.random.randbytes(LONG_BYTES))
+    await run.cluster.nodes[0].run(put, run.bucket, b"unread", run.random.randbytes(LONG_BYTES))
 
     async def slowly(node: Node) -> bytes:
         version = await node.objects.head(run.bucket.id, b"read")
@@ -80,11 +74,11 @@ async def a_reference_is_late(run: Run) -> None:
     """Delete an object whose block a second object shares, which one node has yet to learn."""
     full, content = run.cluster.nodes[2], run.random.randbytes(4096)
     await make_short(run, full.number)
-    await put(run, b"first", content)
+    await run.cluster.nodes[0].run(put, run.bucket, b"first", content)
     await run.cluster.until(lambda: bool(stored_blocks(full)))
     holds = [holding(run, endpoint, [full.number]) for endpoint in (PUT, REFER, SYNC)]
     holds.append(holding(run, SYNC, [0, 1], [full.number]))
-    await put(run, b"second", content)
+    await run.cluster.nodes[0].run(put, run.bucket, b"second", content)
     await delete(run, b"first")
     await asyncio.sleep(MINUTE)
     if not stored_blocks(full):

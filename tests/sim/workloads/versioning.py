@@ -17,13 +17,11 @@ from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
-from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.lifecycle_scan import expire_current
 from garage_lite.node import Node
-from tests.core.store.world import Bytes
+from tests.objects import Bytes, put, put_multipart
 from tests.sim.harness.cluster import NodeDied, SimNode
 from tests.sim.harness.network import Hold
 from tests.sim.harness.simulation import BUCKET, Run
@@ -39,17 +37,17 @@ Verb = Callable[[Node, Bucket], Awaitable[None]]
 
 
 async def put_small(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new")))
+    await put(node, bucket, KEY, b"new")
 
 
 async def put_big(node: Node, bucket: Bucket) -> None:
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(bytes(50_000))))
+    await put(node, bucket, KEY, bytes(50_000))
 
 
 async def put_if(node: Node, bucket: Bucket) -> None:
     version = await node.objects.head(bucket.id, KEY)
     guard = WriteCondition(if_match=f'"{version.etag_text}"')
-    await node.objects.put(PutRequest(bucket, KEY, Bytes(b"new"), guard=guard))
+    await put(node, bucket, KEY, b"new", guard=guard)
 
 
 async def copy(node: Node, bucket: Bucket) -> None:
@@ -59,11 +57,7 @@ async def copy(node: Node, bucket: Bucket) -> None:
 
 
 async def complete(node: Node, bucket: Bucket) -> None:
-    upload, _ = await node.uploads.create(CreateUploadRequest(bucket, KEY, "GK1"))
-    request = PartRequest(bucket, KEY, upload, 1, Bytes(bytes(50_000)))
-    part = await node.uploads.put_part(request)
-    claims = [CompletedPart(1, part.etag_text)]
-    await node.uploads.complete(CompleteRequest(bucket, KEY, upload, claims))
+    await put_multipart(node, bucket, KEY, bytes(50_000), initiator="GK1")
 
 
 async def delete(node: Node, bucket: Bucket) -> None:
@@ -109,7 +103,7 @@ class _Scene:
 
         async def work(node: Node) -> None:
             bucket = await node.catalog.find(BUCKET)
-            await node.objects.put(PutRequest(bucket, key, body, guard=guard))
+            await put(node, bucket, key, body, guard=guard)
 
         await self.first.run(work)
 

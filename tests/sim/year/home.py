@@ -8,13 +8,12 @@ import shutil
 from functools import partial
 
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.friends.service import Friends
-from tests.core.store.world import Bytes
+from tests.objects import put
 from tests.services.backup.world import CONFIG_FILE, SimHost
 from tests.sim.harness.loop import Process
 from tests.sim.year.scale import BLOCK_BYTES
@@ -106,11 +105,11 @@ class Home:
 
     async def store(self, key, content):
         """None deletes the object."""
-        bucket, objects = self.node.catalog.resolve(BUCKET), self.node.objects
+        bucket = self.node.catalog.resolve(BUCKET)
         if content is None:
-            await self.run(objects.delete(bucket, key.encode()))
+            await self.run(self.node.objects.delete(bucket, key.encode()))
         else:
-            await self.run(objects.put(PutRequest(bucket, key.encode(), Bytes(content))))
+            await self.run(put(self.node, bucket, key, content))
 
     def rot(self, directory, content):
         """Flip a bit of the one file below `directory` that has these bytes."""
