@@ -30,8 +30,9 @@ RELEASED: Final = {
     "core.cluster.table.paxos_registers": "core.cluster.registers",
     "core.cluster.table.settings_lease": "core.cluster.settings_lease",
     "core.disk.block.context": "core.disk.block_files",
-    "core.disk.block.file_writer": "core.disk.block_shelf",
-    "core.disk.block.files": "core.disk.block_files",
+    "core.disk.block.files": (
+        "core.disk.block_files core.disk.block_shelf core.disk.block.file_writer"
+    ),
     "core.disk.block.jobs": "core.disk.block_files",
     "core.disk.lsm.compactor": "core.disk.metadata_background",
     "core.disk.lsm.live_files": "core.disk.metadata_tiers",
@@ -41,7 +42,6 @@ RELEASED: Final = {
     "core.disk.lsm.sstable_files": "core.disk.segment_files",
     "core.disk.lsm.store": "core.disk.metadata core.disk.waiting",
     "core.disk.lsm.wal_writer": "core.disk.metadata",
-    "core.disk.pack.convert": "core.disk.block_files",
     "core.disk.pack.store": "core.disk.block_files",
     "core.net.lan.mdns": "core.cluster.multicast",
     "core.net.lan.port_mapping": "core.cluster.router",
@@ -59,6 +59,7 @@ RELEASED: Final = {
     "core.net.rpc.transport": "core.cluster.transport",
     "core.store.keyring.service": "core.store.keyring",
     "core.store.objects.writer": "core.store.writing",
+    "core.workers.block.convert": "core.disk.block_files core.disk.pack.convert",
     "core.workers.block.layout_change": "core.workers.block_moves",
     "core.workers.block.rebalance": "core.workers.rebalance",
     "core.workers.block.repair": "core.workers.repair_blocks",

@@ -38,6 +38,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.filling import EPOCH_US, META, ScaleNode, apart, opened, scattered, version_id
 from tests.bench.wire import drive
+from tests.core.blocks_on_disk import put_batch
 
 BLOCK_BYTES = 3100
 BATCH = 400
@@ -84,7 +85,7 @@ async def fill(metalog, data, bucket, count):
     for first in range(0, count, BATCH):
         numbers = range(first, min(first + BATCH, count))
         blocks = [(blake3(one).digest(), [one]) for one in map(content, numbers)]
-        await store.put_batch(blocks, compress=False)
+        await put_batch(store, blocks, compress=False)
         pairs = zip(numbers, blocks, strict=True)
         await metadata.commit([row for n, (name, _) in pairs for row in rows_of(bucket, n, name)])
     await store.close()

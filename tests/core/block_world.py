@@ -17,7 +17,7 @@ from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import BlockMissing, NodeError
 from garage_lite.core.ids import BlockHash
-from tests.core.blocks_on_disk import named, noise, open_on_trial
+from tests.core.blocks_on_disk import named, noise, open_on_trial, put_batch
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimEntropy
 
@@ -75,7 +75,7 @@ class World:
         block = named(plain)
         self.files.mark(("putting", block))
         try:
-            await self.store.put_batch([(block, [plain[:300], plain[300:]])], compress=True)
+            await put_batch(self.store, [(block, [plain[:300], plain[300:]])], compress=True)
         except NodeError:
             self.refused += 1
         else:
@@ -87,7 +87,7 @@ class World:
         for block, _ in blocks:
             self.files.mark(("putting", block))
         try:
-            await self.store.put_batch(blocks, compress=True)
+            await put_batch(self.store, blocks, compress=True)
         except NodeError:
             self.refused += 1
         else:

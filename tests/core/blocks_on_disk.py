@@ -103,6 +103,13 @@ async def open_packed(files, directories, replica, state, clock, entropy, option
     return store
 
 
+async def put_batch(store, blocks, *, compress):
+    """Store blocks without other rows, and return once they are durable."""
+    with store.begin_write() as write:
+        await write.add(blocks, compress=compress)
+        await store.index.write(write.rows())
+
+
 def allow_freeing(store):
     """Answer compaction's checks as the workers of a healthy node would."""
     compaction = store.compaction

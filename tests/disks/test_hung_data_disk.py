@@ -24,7 +24,14 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.s3.protocol.errors import as_s3_error
-from tests.core.blocks_on_disk import MemoryState, allow_freeing, named, noise, open_on_trial
+from tests.core.blocks_on_disk import (
+    MemoryState,
+    allow_freeing,
+    named,
+    noise,
+    open_on_trial,
+    put_batch,
+)
 from tests.core.pack_world import compact_once
 from tests.core.store.world import World
 from tests.disks.faulty_files import FaultyFiles
@@ -137,7 +144,7 @@ async def test_a_late_punch_spares_the_block_that_was_stored_again(tmp_path, fil
         deletion = asyncio.create_task(store.delete(named(BAD)))
         await let_hang(faulty, directory, STALL_SECONDS)
         await deletion
-        await store.put_batch([(named(BAD), [BAD])], compress=False)
+        await put_batch(store, [(named(BAD), [BAD])], compress=False)
         faulty.recover()
         await until_async(lambda: store.context.is_available(directory), pause=0.002)
         assert [await store.get(named(each)) for each in (BAD, OTHER)] == [BAD, OTHER]
@@ -150,7 +157,7 @@ async def single_files(root, files):
     bad, good = (DataDirectory(f"{root}/{name}", 1) for name in ("bad", "good"))
     for content, directories in ((BAD, [bad]), (GOOD, [DataDirectory(bad.path, None, True), good])):
         store = await open_on_trial(files, directories, state, state.entropy)
-        await store.put_batch([(named(content), [content])], compress=False)
+        await put_batch(store, [(named(content), [content])], compress=False)
         await store.close()
     store = await open_on_trial(files, [bad, good], state, state.entropy)
     yield store, faulty, by_name(store, "bad")
@@ -159,13 +166,13 @@ async def single_files(root, files):
 
 async def test_a_late_deletion_spares_the_file_that_was_stored_again(tmp_path, files):
     async with single_files(tmp_path, files) as (store, faulty, directory):
-        remove_all = store.single_files.io.remove_all
+        remove_all = store.single_files.remove_all
 
         def hang_and_remove(*arguments):
             faulty.hang()
             return remove_all(*arguments)
 
-        store.single_files.io.remove_all = hang_and_remove
+        store.single_files.remove_all = hang_and_remove
         deletion = asyncio.create_task(store.delete(named(BAD)))
         await let_hang(faulty, directory, STALL_SECONDS)
         with pytest.raises(DiskUnavailable):
@@ -173,7 +180,7 @@ async def test_a_late_deletion_spares_the_file_that_was_stored_again(tmp_path, f
         with pytest.raises(DiskUnavailable):
             store.has(named(BAD))
         assert await store.get(named(GOOD)) == GOOD
-        await store.put_batch([(named(BAD), [BAD])], compress=False)
+        await put_batch(store, [(named(BAD), [BAD])], compress=False)
         faulty.recover()
         await until_async(lambda: store.context.is_available(directory), pause=0.002)
         assert await store.get(named(BAD)) == BAD

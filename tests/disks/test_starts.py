@@ -35,7 +35,7 @@ from garage_lite.node import Platform, running_node
 from garage_lite.server import restarts
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.core.blocks_on_disk import allow_freeing, damage, named, noise
+from tests.core.blocks_on_disk import allow_freeing, damage, named, noise, put_batch
 from tests.core.pack_world import compact_once
 from tests.disks.faulty_files import FaultyFiles
 from tests.node_settings import settings
@@ -136,7 +136,7 @@ async def test_a_node_starts_without_an_added_disk_and_uses_it_when_it_returns(b
         expected = DiskState.NOT_RESPONDING if fault == "hung" else DiskState.MISSING
         assert box.directory().disk.state is expected
         assert store.writes_packs and not store.has_single_files
-        await store.put_batch([(named(LATER), [LATER])], compress=False)
+        await put_batch(store, [(named(LATER), [LATER])], compress=False)
         await box.assert_stored(FIRST, LATER)
         await box.assert_unavailable(SECOND)
         assert box.contents() == before and (box.root / "second").exists() == (fault != "absent")

@@ -11,13 +11,13 @@ from garage_lite.core.block.placement import slice_of
 from garage_lite.core.disk import monitor
 from garage_lite.core.disk.block import jobs
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.pack.convert import convert
 from garage_lite.core.errors import DiskFull, DiskUnavailable
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
+from garage_lite.core.workers.block.convert import convert
 from garage_lite.web.s3.protocol.errors import as_s3_error
-from tests.core.blocks_on_disk import allow_freeing, named, noise
+from tests.core.blocks_on_disk import allow_freeing, named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
 from tests.core.store.world import Bytes
 from tests.disks.faulty_files import FaultyFiles
@@ -67,7 +67,7 @@ def destined_for(store, name, count, size=5000):
 
 
 async def put(store, *contents):
-    await asyncio.gather(*(store.put_batch([(named(c), [c])], compress=False) for c in contents))
+    await asyncio.gather(*(put_batch(store, [(named(c), [c])], compress=False) for c in contents))
 
 
 async def assert_stored(store, contents):

@@ -67,6 +67,10 @@ class StoredBlock(NamedTuple):
         return sum(map(len, self.buffers))
 
 
+PlainBlocks = Sequence[tuple[BlockHash, Sequence[Buffer]]]
+StoredBlocks = Sequence[tuple[BlockHash, StoredBlock]]
+
+
 def parse_name(name: str) -> BlockName | None:
     """Parse a block's file name. Return None for any other name."""
     stem = name.removesuffix(CORRUPTED)

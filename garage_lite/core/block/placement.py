@@ -1,9 +1,8 @@
 """Assigns new blocks to data directories, in proportion to the directories' capacities.
 
 Ids are divided into 1,024 slices, as hashes are in Garage's `data_layout`. The blocks of an upload
-belong to the slice of its data id, so that they share a disk. Single files belong to the slice of
-their hash. Each slice has one primary directory, which receives its new blocks while that disk
-works, and a list of former directories, which may still contain older single files.
+belong to the slice of its data id, so that they share a disk. Each slice has one primary
+directory, which receives its new blocks while that disk works.
 
 A change of directories or capacities moves as few slices as possible. A directory keeps its slices
 up to its new share, and the excess goes to directories below their share. Stored blocks stay where
@@ -16,16 +15,14 @@ may later be mounted elsewhere.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
 from typing import Final, NamedTuple
 
 from blake3 import blake3
 
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.health.disks import MAY_TAKE_WRITES, TAKES_WRITES, DiskState
-from garage_lite.core.ids import BlockHash
 
 TAG = 1
 SLICES: Final = 1024
@@ -98,19 +95,6 @@ class Placement:
 
     primary: tuple[bytes, ...]
     """The primary directory of each slice."""
-    former: tuple[tuple[bytes, ...], ...]
-    """For each slice, the directories that may contain older blocks, most recent first."""
-
-    def search_order(self, block: BlockHash, ids: Iterable[bytes]) -> list[bytes]:
-        """Return all of `ids`, sorted with the block's most likely directory first.
-
-        The last directories contain the block only if its primary was full when it was written.
-        """
-        number = slice_of(block)
-        rank = {self.primary[number]: 0}
-        for place, id in enumerate(self.former[number], 1):
-            rank.setdefault(id, place)
-        return sorted(ids, key=lambda id: rank.get(id, len(rank)))
 
     def shares(self) -> dict[bytes, int]:
         """Return the number of slices for which each directory is the primary."""
@@ -119,27 +103,16 @@ class Placement:
             count[id] = count.get(id, 0) + 1
         return count
 
-    def ids(self) -> set[bytes]:
-        """Return the ids of all directories in this placement."""
-        return {*self.primary, *chain.from_iterable(self.former)}
-
     def encode(self) -> bytes:
-        ids = sorted(self.ids())
+        """The last field listed each slice's former directories. Releases use it only as a hint."""
+        ids = sorted(set(self.primary))
         number = {id: index for index, id in enumerate(ids)}
-        former = [
-            [slice, [number[id] for id in places]]
-            for slice, places in enumerate(self.former)
-            if places
-        ]
-        return encode(TAG, [ids, bytes(number[id] for id in self.primary), former])
+        return encode(TAG, [ids, bytes(number[id] for id in self.primary), []])
 
     @classmethod
     def decode(cls, data: bytes) -> Placement:
-        ids, primary, former = decode(data, TAG)
-        places: list[tuple[bytes, ...]] = [()] * SLICES
-        for slice, indexes in former:
-            places[slice] = tuple(ids[index] for index in indexes)
-        return cls(tuple(ids[index] for index in primary), tuple(places))
+        ids, primary, _ = decode(data, TAG)
+        return cls(tuple(ids[index] for index in primary))
 
 
 def quotas(shares: Sequence[DirectoryWeight]) -> dict[bytes, int]:
@@ -165,35 +138,22 @@ def quotas(shares: Sequence[DirectoryWeight]) -> dict[bytes, int]:
 def place(shares: Sequence[DirectoryWeight], present: Placement | None = None) -> Placement:
     """Return the placement over these directories that moves the fewest slices from `present`.
 
-    Directories that are no longer listed are dropped. Those with weight 0 keep their blocks, but
-    only as former directories. The result is deterministic. Raises ValueError as `quotas` does.
+    Directories that are no longer listed, or have weight 0, get none. The result is deterministic.
+    Raises ValueError as `quotas` does.
     """
     quota = quotas(shares)
     if present is None:
-        return Placement(tuple(_interleaved(quota)), ((),) * SLICES)
-    wanted = {id: count for id, count in quota.items() if count}
-    if present.ids() <= quota.keys() and present.shares() == wanted:
-        return present
-    old_primary, old_former = present.primary, present.former
+        return Placement(tuple(_interleaved(quota)))
     primary: list[bytes | None] = []
     room = dict(quota)
-    for id in old_primary:
+    for id in present.primary:
         if room.get(id, 0) > 0:
             room[id] -= 1
             primary.append(id)
         else:
             primary.append(None)
     vacancies = _interleaved(room)
-    chosen = tuple(next(vacancies) if id is None else id for id in primary)
-    former = tuple(
-        tuple(
-            id
-            for id in dict.fromkeys((old_primary[number], *old_former[number]))
-            if id in quota and id != chosen[number]
-        )
-        for number in range(SLICES)
-    )
-    return Placement(chosen, former)
+    return Placement(tuple(next(vacancies) if id is None else id for id in primary))
 
 
 def _interleaved(room: dict[bytes, int]) -> Iterator[bytes]:

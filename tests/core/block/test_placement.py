@@ -39,10 +39,6 @@ def shares(draw: st.DrawFn) -> list[DirectoryWeight]:
     ]
 
 
-def block_in(number: int) -> BlockHash:
-    return BlockHash(b"\x00\x00" + number.to_bytes(2, "big") + bytes(28))
-
-
 def test_slices_come_from_the_bytes_that_do_not_name_folders() -> None:
     assert slice_of(BlockHash(b"\xff\xff\x00\x05" + bytes(28))) == 5
     assert slice_of(BlockHash(b"\x00\x00\x04\x05" + bytes(28))) == 5
@@ -53,7 +49,7 @@ def test_every_block_has_one_home_and_shares_follow_the_capacities(
     given: list[DirectoryWeight],
 ) -> None:
     placement = place(given)
-    assert len(placement.primary) == len(placement.former) == SLICES
+    assert len(placement.primary) == SLICES
     total = sum(share.weight for share in given)
     counted = placement.shares()
     for share in given:
@@ -76,35 +72,12 @@ def test_a_change_moves_as_few_slices_as_possible(
 
 
 @pytest.mark.tier("medium")
-@given(shares(), shares())
-def test_what_moved_is_still_looked_for_where_it_was(
-    before: list[DirectoryWeight], after: list[DirectoryWeight]
-) -> None:
-    old, new = place(before), place(after, place(before))
-    ids = {share.id for share in after}
-    for number in range(0, SLICES, 7):
-        order = new.search_order(block_in(number), ids)
-        assert sorted(order) == sorted(ids)
-        assert order[0] == new.primary[number]
-        was = old.primary[number]
-        if was in ids and was != order[0]:
-            assert order[1] == was
-            assert new.former[number] == (was,)
-
-
-@pytest.mark.tier("medium")
 @given(shares(), shares(), shares())
 def test_places_are_kept_and_forgotten(
     first: list[DirectoryWeight], second: list[DirectoryWeight], third: list[DirectoryWeight]
 ) -> None:
     placement = place(third, place(second, place(first)))
     assert Placement.decode(placement.encode()) == placement
-    ids = {share.id for share in third}
-    assert all(id in ids for former in placement.former for id in former)
-    assert all(
-        primary not in former
-        for primary, former in zip(placement.primary, placement.former, strict=True)
-    )
     assert place(third, placement) == placement
 
 
@@ -112,7 +85,6 @@ def test_a_read_only_directory_keeps_its_blocks_and_gets_none() -> None:
     both = place([DirectoryWeight(name(1), 10), DirectoryWeight(name(2), 10)])
     after = place([DirectoryWeight(name(1), 0), DirectoryWeight(name(2), 10)], both)
     assert after.shares() == {name(2): SLICES}
-    assert Counter(former for former in after.former)[(name(1),)] == SLICES // 2
 
 
 def test_new_slices_are_mixed_so_that_no_run_shares_a_disk() -> None:

@@ -19,6 +19,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.block.repair import BlockCountRepair
 from garage_lite.node import Node
+from tests.core.blocks_on_disk import put_batch
 from tests.sim.cases.limited_space import (
     BLOCK,
     content,
@@ -119,7 +120,7 @@ def test_new_metadata_beside_old_blocks_is_a_loss(has_marks: bool, has_packs: bo
             sim.is_on_trial = True
             await cluster.start()
         await sim.run(
-            lambda node: node.storage.blocks.store.files.put_batch([block()], compress=False)
+            lambda node: put_batch(node.storage.blocks.store.files, [block()], compress=False)
         )
         await sim.stop()
         if not has_marks:

@@ -20,7 +20,7 @@ from garage_lite.core.workers import registry
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_TRANQUILITY
 from garage_lite.node import Node
-from tests.core.blocks_on_disk import named, noise
+from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.workers.block.block_node import always_used, data_id
 from tests.sim.cases.bulk import queue_of
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at, put, run_on
@@ -50,7 +50,7 @@ async def plant_blocks(cluster: Cluster, count: int = FEW, size: int = SIZE) -> 
         store = node.workers.store
         for first in range(0, count, 50):
             some = blocks[first : first + 50]
-            await store.files.put_batch(some, compress=False)
+            await put_batch(store.files, some, compress=False)
             await store.write([reference(block) for block, _ in some])
 
     await asyncio.sleep(15)

@@ -24,7 +24,7 @@ from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.batching import BATCH_SIZE_MAX
 from garage_lite.core.disk.block.disk_choice import Affinity
-from garage_lite.core.disk.block.writes import BATCH_ROOM_FACTOR
+from garage_lite.core.disk.block.space import BATCH_ROOM_FACTOR
 from garage_lite.core.errors import BucketClosing, CallerError, DamagedRow, DiskFull
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
@@ -79,7 +79,7 @@ class LocalBatches:
     async def write(self, put: LocalPut, checks: Checks) -> None:
         """Sync the block, and either commit it with `owner_rows` or leave it in `staged`.
 
-        Raises the errors of `Replica.apply` and `BlockWrite`; `staged` may be set then too. A
+        Raises the errors of `Replica.apply` and `PackWrite`; `staged` may be set then too. A
         cancelled caller first waits for its batch. Its rows are left out unless it is too late.
         """
         loop, cancelled = asyncio.get_running_loop(), None
@@ -120,8 +120,6 @@ class LocalBatches:
         if current() is not None:
             return put  # A trace shows the work of one request.
         files = self._store.files
-        if not files.writes_packs:
-            return put  # Single files are synced one after the other, and may fail alone.
         if put.affinity is None:
             return checks
         if files.index.location(put.block) is not None:

@@ -231,7 +231,7 @@ class BlockService:
         Raises DiskFull or StorageFailed. Raises BlockCorrupt, and stores nothing, if the content
         does not match the hash.
         """
-        if ticket is None or self._closed or not self._store.files.writes_packs:
+        if ticket is None or self._closed:
             put = BlockWithRows(block, stored, references, rows)
             await self.keep_together([put], verify=verify)
             return None

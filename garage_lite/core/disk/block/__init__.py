@@ -3,7 +3,6 @@
 context      the options, threads, counters and cache of the store (`core/disk/pack/store.py`)
 blocking_io  reading, verifying and compressing a block
 disk_choice  choosing the directory of new blocks, and another one if a write fails
-writes       the interface for storing blocks together with their rows
 jobs         running blocking jobs, and translating their errors
 directories  opening the data directories, also when a missing disk returns
 survey       examining them at startup, when some may hang
@@ -13,10 +12,5 @@ usage        the count of stored bytes for the storage limit
 locks        per-block locks, and leases for long reads
 stopped      which data directories of a stopped node are missing or emptied
 doctor       offline check of the data directories
-
-Only for data format 1, which has a single file for each block:
-
-files        `SingleFiles`: reading, checking and deleting them
-file_io      the blocking operations behind `files`
-file_writer  writing them
+files        `SingleFiles`: data format 1, which has a single file for each block
 """

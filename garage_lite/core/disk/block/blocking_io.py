@@ -119,15 +119,15 @@ class BlockIo:
 
     def read(self, copy: BlockCopy) -> bytes:
         """Return the verified content. Raises CorruptCopy, FileNotFoundError, OSError."""
-        return self._verified(copy, self.read_unverified(copy, sync=False))
+        return self._verified(copy, self.read_unverified(copy))
 
-    def read_stored(self, copy: BlockCopy, *, sync: bool = False) -> StoredBlock:
+    def read_stored(self, copy: BlockCopy) -> StoredBlock:
         """Return the stored bytes after verifying them. Raises the same errors as `read`."""
-        stored = self.read_unverified(copy, sync=sync)
+        stored = self.read_unverified(copy)
         self._verified(copy, stored)
         return StoredBlock(copy.name.compressed, [stored])
 
-    def read_unverified(self, copy: BlockCopy, *, sync: bool) -> bytes:
+    def read_unverified(self, copy: BlockCopy) -> bytes:
         file = self.files.open(copy.path, OpenMode.READ)
         try:
             if (at := copy.location) is None:
@@ -136,8 +136,6 @@ class BlockIo:
             elif len(stored := file.read_at(at.start, at.length)) < at.length:
                 raise FileNotFoundError(errno.ENOENT, "the pack ends before the block", copy.path)
             self.read_bytes += len(stored)
-            if sync:
-                file.sync()
         finally:
             file.close()
         return stored

@@ -155,10 +155,6 @@ class BlockContext:
         """
         return self._jobs[directory]
 
-    def writers_of(self, directory: BlockDirectory | None) -> Executor:
-        """Return a disk's writer threads. Wait for their jobs with `jobs_of(directory).wait`."""
-        return self._jobs[directory].writers
-
     async def compute(self, job: Callable[[], T]) -> T:
         """Run a job that touches no disk, such as compression."""
         return await run_job(self._computers, job, "a block was not converted")

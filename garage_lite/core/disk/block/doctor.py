@@ -40,7 +40,7 @@ from garage_lite.core.disk.block.directories import (
     remarked_directories,
     unfinished_files,
 )
-from garage_lite.core.disk.block.file_io import folder_numbers
+from garage_lite.core.disk.block.files import folder_numbers
 from garage_lite.core.disk.fs.atomic import read_file
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.errors import BlockCorrupt, DataDirError

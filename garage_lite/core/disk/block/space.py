@@ -32,6 +32,9 @@ from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import wait_for_event
 
 NO_ROOM_FOR_METADATA: Final = "disk full: there is no room for metadata"
+BATCH_ROOM_FACTOR: Final = 16
+"""Blocks are stored together only if the storage limit has room for this many such batches. Until a
+batch ends, its written blocks count twice, which near the limit would refuse other writes."""
 _LIMIT: Final = "storage limit"
 _LIMIT_BYTES_MAX: Final = 2**63 - 1
 _MEASURED_SECONDS: Final = 2.0

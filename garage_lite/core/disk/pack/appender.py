@@ -27,6 +27,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple
 
+from garage_lite.core.block.format import StoredBlocks
 from garage_lite.core.block.pack_format import (
     FOLDER,
     HEADER_BYTES,
@@ -41,7 +42,6 @@ from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import DiskJobs, not_responding
-from garage_lite.core.disk.block.writes import StoredBlocks
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError

@@ -463,7 +463,7 @@ class PackCompaction:
                 try:
                     found.append(_Read(record, blocks.read_stored(copy), is_good=True))
                 except CorruptCopy:
-                    content = blocks.read_unverified(copy, sync=False)
+                    content = blocks.read_unverified(copy)
                     found.append(_Read(record, StoredBlock(record.location.compressed, [content])))
             except FileNotFoundError:
                 copy.directory.check_mounted()

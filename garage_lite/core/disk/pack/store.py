@@ -14,11 +14,12 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
+from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
 from garage_lite.core.block.markers import DataDirectory
@@ -40,7 +41,6 @@ from garage_lite.core.disk.block.jobs import storage_error, timed
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.block.usage import FOLDERS
-from garage_lite.core.disk.block.writes import BlockWrite, PlainBlocks
 from garage_lite.core.disk.monitor import Disks, SmallState
 from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
@@ -49,7 +49,7 @@ from garage_lite.core.disk.pack.index import PackIndex, set_location
 from garage_lite.core.disk.pack.lookup import PackLookup
 from garage_lite.core.disk.pack.pins import PackPins
 from garage_lite.core.disk.pack.rescan import PackRescan
-from garage_lite.core.disk.pack.writes import Packs, PackWrite
+from garage_lite.core.disk.pack.writes import FileWriter, Packs, PackWrite
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
@@ -64,9 +64,6 @@ from garage_lite.core.limits import BLOCK_BYTES, KIB, MIB
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.plurals import format_count
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.block.file_writer import SingleFileWriter
 
 log = logging.getLogger(__name__)
 
@@ -107,13 +104,11 @@ class PackedBlocks:
         """The data directories, in the order in which they are walked."""
         self.single_files = SingleFiles(context, self.has)
         self.writes_packs = False
-        self.has_single_files = True
-        """False once no data directory is known to have single files."""
         self._io = block_io
         self._state = state
         self._pack_io = io = PackIo(block_io.files, self.directories, PackPins(state))
         self.lookup = PackLookup(context, io)
-        self._usages = {"block usage": self.single_files.io.usage, "pack usage": io.usage}
+        self._usages = {"block usage": self.single_files.usage, "pack usage": io.usage}
         """The counts for the storage limit, by the names under which they are saved."""
         for name, usage in self._usages.items():
             usage.enabled = self.space.limit is not None
@@ -122,7 +117,7 @@ class PackedBlocks:
         self._appender = PackAppender(
             io, entropy, context.jobs_of, fsync=options.fsync, pack_bytes=options.pack_bytes
         )
-        self.packs = Packs(context, io, index, self._appender, self.has, self._file_write)
+        self.packs = Packs(context, io, index, self._appender, self._has_record, self._file_writer)
         self.rescan = PackRescan(io, index, context)
         self.compaction = PackCompaction(self.packs, self.lookup, self.rescan, self._quarantine)
         self._has_scanned_all = False
@@ -178,8 +173,15 @@ class PackedBlocks:
         await self.look_for_single_files()
 
     async def look_for_single_files(self) -> None:
-        self.has_single_files = await self.single_files.look(self._state, self.writes_packs)
-        self.single_files.may_exist = self.has_single_files or not self.writes_packs
+        writes_packs = self.writes_packs
+        for directory in self.directories if writes_packs and self.has_single_files else ():
+            with suppress(DiskUnavailable):  # A write that is given up was not acknowledged.
+                await self.packs.wait_for_appends(directory)  # One may be the first single file.
+        await self.single_files.look(self._state, writes_packs)
+
+    @property
+    def has_single_files(self) -> bool:
+        return self.single_files.may_exist
 
     @property
     def needs_rescan(self) -> bool:
@@ -217,35 +219,15 @@ class PackedBlocks:
 
     # --- writing
 
-    def begin_write(self) -> BlockWrite:
+    def begin_write(self) -> PackWrite:
         """Return a write of blocks that the caller completes with rows of its own."""
+        return PackWrite(self.packs)
+
+    def _file_writer(self) -> FileWriter | None:
         if self.writes_packs:
-            return PackWrite(self.packs)
-        self.single_files.may_exist = True
-        return self.file_writer
-
-    @cached_property
-    def file_writer(self) -> SingleFileWriter:
-        from garage_lite.core.disk.block.file_writer import SingleFileWriter
-
-        return SingleFileWriter(self.context, self.single_files)
-
-    def _file_write(self, block: BlockHash) -> BlockWrite | None:
-        try:
-            has_file = self.has_single_files and self.single_files.has(block)
-        except DiskUnavailable:
             return None
-        return self.file_writer if has_file else None
-
-    async def put_batch(self, blocks: PlainBlocks, *, compress: bool) -> None:
-        """Store blocks whose hashes the caller has just computed, and return once they are durable.
-
-        Nothing is written if an existing copy can be read and verified. Raises DiskFull,
-        StorageFailed.
-        """
-        with self.begin_write() as write:
-            await write.add(blocks, compress=compress)
-            await self.index.write(write.rows())
+        self.single_files.may_exist = True
+        return self.single_files.write
 
     async def put_stored(
         self,
@@ -255,9 +237,10 @@ class PackedBlocks:
         verify: bool,
         affinity: Affinity | None = None,
     ) -> None:
-        """Like `put_batch`, for a block that came from `prepare` or from another node.
+        """Durably store a block that came from `prepare` or from another node.
 
-        With `verify`, also raises BlockCorrupt.
+        Nothing is written if an existing record can be read and verified. Raises DiskFull,
+        StorageFailed, and with `verify` also BlockCorrupt.
         """
         with self.begin_write() as write:
             await write.add_stored([(block, stored)], verify=verify, affinity=affinity)
@@ -322,10 +305,10 @@ class PackedBlocks:
         The content is not checked, and a packed block on an unavailable disk counts as present.
         Raises StorageFailed if the lookup fails.
         """
-        at = self.index.location(block)
-        if at is not None and not at.quarantined and self.lookup.is_present(at):
-            return block not in self.context.unreadable
-        return self.single_files.has(block)
+        return block not in self.context.unreadable and self.stored_size(block) is not None
+
+    def _has_record(self, block: BlockHash) -> bool:
+        return self.index.location(block) is not None and self.has(block)
 
     async def confirm(self, block: BlockHash) -> bool | None:
         """Like `has`, for an answer on which others rely. None if its disk is unavailable."""
@@ -341,7 +324,7 @@ class PackedBlocks:
         """Return the directory that has a block, or else the one that is most likely to."""
         at = self.index.location(block)
         if at is None or at.quarantined:
-            return next(iter(self.single_files.io.search_order(block)), self.directories[0])
+            return next(iter(self.single_files.search_order(block)), self.directories[0])
         return self._pack_io.directory_of(at.pack)
 
     def slow_turn(self, block: BlockHash, budget: object) -> asyncio.Lock:
@@ -524,7 +507,7 @@ class PackedBlocks:
         at = self.index.location(block)
         if at is None or at.quarantined:
             directory = self.directory_of(block)
-            return directory, partial(self.single_files.io.fetch, block, directory, read)
+            return directory, partial(self.single_files.fetch, block, directory, read)
         copy = self._pack_io.copy_of(PackRecord(block, at))
         return copy.directory, partial(self._read_record, copy, read)
 

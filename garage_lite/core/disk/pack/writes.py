@@ -1,7 +1,17 @@
 """Appends blocks to packs, and returns the index rows for the caller to commit with its own.
 
+    with files.begin_write() as write:
+        await write.add([(block, parts)], compress=True)
+        await replica.apply([*references, *write.rows()], ...)
+
 An object of one block is thus one append and one WAL record. Records whose rows are not committed
 are garbage, which compaction reclaims.
+
+From before `add` until the rows are durable, the caller must hold each block's lock or a lease on
+it. A block that is already in a pack is not written again, and must not be deleted meanwhile.
+
+Until packs are enabled, each block gets a single file instead. That is durable and part of the
+store at once, and has no rows.
 """
 
 from __future__ import annotations
@@ -10,9 +20,9 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, Self, TypeVar
 
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import PlainBlocks, StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
 from garage_lite.core.block.placement import slice_of
 from garage_lite.core.block.space import PAGE_BYTES
@@ -20,12 +30,7 @@ from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.jobs import storage_error, timed
-from garage_lite.core.disk.block.writes import (
-    BATCH_ROOM_FACTOR,
-    BlockWrite,
-    PlainBlocks,
-    StoredBlocks,
-)
+from garage_lite.core.disk.block.space import BATCH_ROOM_FACTOR
 from garage_lite.core.disk.pack.appender import Appended, PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.index import PackIndex, set_location, set_state
@@ -42,6 +47,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.table.schema import Update
 
 T = TypeVar("T")
+FileWriter = Callable[[BlockDirectory, StoredBlocks], None]
 
 SMALL_WRITE_BYTES: Final = 256 * KIB
 """Up to this size, blocks are compressed or expanded in the shared job that appends them, which
@@ -57,13 +63,18 @@ class Packs:
     io: PackIo
     index: PackIndex
     appender: PackAppender
-    has: Callable[[BlockHash], bool]
-    file_write: Callable[[BlockHash], BlockWrite | None]
-    """Returns the write to use instead if a block has a single file that is yet to be converted."""
+    has_record: Callable[[BlockHash], bool]
+    file_writer: Callable[[], FileWriter | None]
+    """Returns the blocking function to use instead of an append, until packs are enabled."""
 
     async def run(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
         """Run a job on a writer thread of a directory's disk."""
         return await self.context.write(job, "a pack file could not be read or changed", directory)
+
+    async def wait_for_appends(self, directory: BlockDirectory) -> None:
+        """Wait for the writes that are queued for a directory. Raises DiskUnavailable."""
+        queued = self.appender.submit(directory, lambda: None, sync=False)
+        await self.context.jobs_of(directory).wait(queued, "a pack was not closed")
 
 
 class _Input(NamedTuple):
@@ -77,13 +88,23 @@ class _Input(NamedTuple):
     """Whether `prepare` must be called even if the block is stored already."""
 
 
-class PackWrite(BlockWrite):
-    """Implements `BlockWrite` on packs."""
+class PackWrite:
+    """Blocks on their way into the store. The methods raise DiskFull and StorageFailed.
+
+    Once `add` or `add_stored` returns, the buffers are no longer needed. After an error, the write
+    must be closed without committing its rows.
+    """
 
     def __init__(self, packs: Packs) -> None:
         self.appended: list[Appended] = []
         self._packs = packs
         self._added: set[BlockHash] = set()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     async def add(
         self,
@@ -93,14 +114,15 @@ class PackWrite(BlockWrite):
         sync: bool = True,
         affinity: Affinity | None = None,
     ) -> None:
-        packs = self._packs
-        inputs = []
-        for block, parts in blocks:
-            if (write := packs.file_write(block)) is not None:
-                await write.add([(block, parts)], compress=compress)
-            else:
-                prepare = partial(packs.context.io.prepare, parts, compress=compress)
-                inputs.append(_Input(block, sum(map(len, parts)), prepare))
+        """Write blocks whose hashes the caller has just computed, and then `sync` if asked.
+
+        They go to the disk of `affinity`, or else to one that follows from their hashes. If that
+        disk fails before this returns, they go to another one.
+        """
+        prepare = partial(self._packs.context.io.prepare, compress=compress)
+        inputs = [
+            _Input(block, sum(map(len, parts)), partial(prepare, parts)) for block, parts in blocks
+        ]
         await self._add(inputs, sync, affinity)
 
     async def add_stored(
@@ -111,6 +133,7 @@ class PackWrite(BlockWrite):
         sync: bool = True,
         affinity: Affinity | None = None,
     ) -> None:
+        """Like `add`, for blocks in stored form. With `verify`, also raises BlockCorrupt."""
         packs = self._packs
 
         def checked(block: BlockHash, stored: StoredBlock) -> StoredBlock:
@@ -120,12 +143,8 @@ class PackWrite(BlockWrite):
 
         inputs = []
         for block, stored in blocks:
-            if (write := packs.file_write(block)) is not None:
-                await write.add_stored([(block, stored)], verify=verify)
-            else:
-                check = partial(checked, block, stored)
-                is_costly = verify and stored.compressed
-                inputs.append(_Input(block, stored.size, check, is_costly, verify))
+            check = partial(checked, block, stored)
+            inputs.append(_Input(block, stored.size, check, verify and stored.compressed, verify))
         await self._add(inputs, sync, affinity)
 
     async def _add(self, inputs: Sequence[_Input], sync: bool, affinity: Affinity | None) -> None:
@@ -136,7 +155,7 @@ class PackWrite(BlockWrite):
                 await self._add([each], False, affinity)
             inputs = []
         if inputs:
-            if not context.space.fits(needed) and not self._packs.has(inputs[0].block):
+            if not context.space.fits(needed) and not self._packs.has_record(inputs[0].block):
                 raise context.space.limit_error()
             try:
                 with (
@@ -217,7 +236,7 @@ class PackWrite(BlockWrite):
     ) -> list[Appended]:
         """Add all of the blocks to this write, or none. With `sync`, they are durable."""
         packs, attempt = self._packs, _Attempt(prepare)
-        job = partial(attempt.run, packs.appender, directory, is_copy)
+        job = partial(attempt.run, packs.appender, packs.file_writer(), directory, is_copy)
         done = packs.appender.submit(directory, job, sync=sync, durable=is_copy)
         try:
             await packs.context.jobs_of(directory).wait(done, _FAILED)
@@ -232,6 +251,7 @@ class PackWrite(BlockWrite):
         return attempt.appended
 
     async def sync(self) -> None:
+        """Make the content of all added blocks durable."""
         packs = self._packs
         waiting = (each.pack for each in self._unsynced() if each.pack.error is None)
         for directory in dict.fromkeys(pack.directory for pack in waiting):
@@ -247,6 +267,7 @@ class PackWrite(BlockWrite):
         return [each for each in self.appended if each.record.location.end > each.pack.synced]
 
     def rows(self) -> list[Update]:
+        """Return the local rows that make the synced blocks part of the store, once committed."""
         return [*(set_location(each.record) for each in self.appended), *self.state_rows()]
 
     def state_rows(self) -> list[Update]:
@@ -259,12 +280,14 @@ class PackWrite(BlockWrite):
         return [set_state(pack.id, pack.state(mine)) for pack, mine in offsets.items()]
 
     def split_off(self, block: BlockHash) -> PackWrite:
+        """Move an added block to a write of its own, which is committed and closed separately."""
         other = PackWrite(self._packs)
         other.appended = [each for each in self.appended if each.record.block == block]
         self.appended = [each for each in self.appended if each.record.block != block]
         return other
 
     def close(self) -> None:
+        """End the write, once its rows are durable or will not be committed."""
         for each in self.appended:
             block, location = each.record
             try:
@@ -285,7 +308,13 @@ class _Attempt:
         self.appended: list[Appended] = []
         self._prepare = prepare
 
-    def run(self, appender: PackAppender, directory: BlockDirectory, is_copy: bool) -> None:
+    def run(
+        self,
+        appender: PackAppender,
+        write_files: FileWriter | None,
+        directory: BlockDirectory,
+        is_copy: bool,
+    ) -> None:
         blocks = self._prepare()
         if directory.is_leaving:  # since it was chosen
             directory.check_writable()
@@ -293,6 +322,9 @@ class _Attempt:
             directory.check_mounted()
         else:
             directory.check_room(sum(stored.size + HEADER_BYTES for _, stored in blocks))
+        if write_files is not None:
+            write_files(directory, blocks)
+            return
         while rest := blocks[len(self.appended) :]:
             self.appended += appender.append(directory, rest)
 

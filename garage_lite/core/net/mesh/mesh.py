@@ -48,7 +48,6 @@ from garage_lite.core.net.rpc.transport import Link
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.tasks import TaskSet
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
-from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.hello import Facts
 from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.pairing.invitation import Invitation
@@ -255,13 +254,6 @@ class Mesh:
     def published_addresses(self) -> tuple[TcpAddress, ...]:
         """Return this node's addresses for nodes that have no link to it yet, most likely first."""
         return self._local.published_addresses()
-
-    def reachable_addresses(self) -> ReachableAddresses:
-        """Return the addresses that an invitation made now would have, and whether all are local.
-
-        A public address may still be blocked by a firewall.
-        """
-        return ReachableAddresses.of(self.published_addresses())
 
     def announce_mapped_address(self, address: TcpAddress | None) -> None:
         """Set the external address that the router forwards to this node.

@@ -9,16 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import Final
 
+from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.pack_format import Location, PackRecord
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
+from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.pack.compaction import STEP_BYTES
-from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.disk.pack.writes import is_good
+from garage_lite.core.ids import BlockHash
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     DONE,
@@ -33,6 +37,59 @@ log = logging.getLogger(__name__)
 
 STEP_FILES_MAX: Final = 64
 POLL_SECONDS: Final = 5.0
+
+
+async def convert(
+    store: PackedBlocks, directory: BlockDirectory, copies: Sequence[BlockCopy]
+) -> int:
+    """Move some single files of a directory into its open pack, and return how many.
+
+    A file is removed after its record and location are durable. A corrupt file is quarantined,
+    and an unreadable one stays. Raises DiskFull, StorageFailed.
+    """
+    packs, single = store.packs, store.single_files
+    corrupt: list[BlockCopy] = []
+    done: list[BlockCopy] = []
+    new: dict[BlockHash, StoredBlock] = {}
+
+    def read(known: Sequence[Location | None]) -> None:
+        for copy, at in zip(copies, known, strict=True):
+            block = copy.name.block
+            try:
+                is_here = at is not None and packs.io.directory_of(at.pack) is directory
+                if at is None or not is_here or not is_good(packs, PackRecord(block, at)):
+                    new[block] = store.context.io.read_stored(copy)
+            except CorruptCopy:
+                corrupt.append(copy)
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                log.warning("%s is not converted: %s", copy.path, error.strerror)
+            else:
+                done.append(copy)
+
+    async with single.locks.hold(*(copy.name.block for copy in copies)):
+        await store.context.read(
+            partial(read, [store.index.location(c.name.block) for c in copies]), directory
+        )
+        with store.begin_write() as write:
+            await write.copy(directory, list(new.items()))
+            await store.index.write(write.rows())
+        directory.check_writable()
+        await packs.run(partial(single.remove, directory, done), directory)
+    for copy in corrupt:
+        await single.quarantine(copy)
+    return len(done)
+
+
+async def finish_conversion(store: PackedBlocks) -> None:
+    """Remove the folders that the single files have left empty. Raises StorageFailed."""
+    for directory in store.directories:
+        if directory.writable:
+            await store.packs.run(
+                partial(store.single_files.remove_empty_folders, directory), directory
+            )
+    await store.look_for_single_files()
 
 
 class ConversionWorker:
@@ -97,10 +154,10 @@ class ConversionWorker:
                 self._left.remove(directory)
 
     async def _files_in(self, directory: BlockDirectory) -> AsyncIterator[BlockCopy]:
-        leaf = 0
+        single, leaf = self._blocks.single_files, 0
         while directory.writable:
             try:
-                found = await self._blocks.single_files.next_leaf(directory, leaf)
+                found = await single.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("Not converted: %s", error.message)
                 leaf, self._failure = error.leaf + 1, error.message
@@ -109,8 +166,9 @@ class ConversionWorker:
                 return
             number, copies = found
             leaf = number + 1
-            if not copies:
-                await self._blocks.single_files.remove_empty_leaf(directory, number)
+            if not copies and directory.writable:  # Release 1225d80 kept the empty directories.
+                job = partial(single.remove_from_leaf, directory, number)
+                await self._blocks.packs.run(job, directory)
             for copy in copies:
                 if not copy.name.corrupted:
                     yield copy

@@ -174,8 +174,7 @@ class ScrubWorker:
         progress = None
         if state.phase is not ScrubPhase.WAITING:
             files = self._store.files
-            has_files = files.has_single_files or not files.writes_packs
-            ids = [directory.id for directory in files.directories if has_files]
+            ids = [directory.id for directory in files.directories if files.has_single_files]
             progress = f"{100 * state.progress(ids, self._packs or files.pack_sizes()):.2f}%"
         return WorkerProgress(
             tranquility=self._variables[SCRUB_TRANQUILITY],
@@ -229,8 +228,6 @@ class ScrubWorker:
                 reached = number if batch else number + 1
                 self.state = replace(state, directory=directory.id, leaf=reached)
                 self._batch = batch
-                if not batch:
-                    await self._remove_empty_leaf(directory, number)
                 return BUSY
         return await self._next_records()
 
@@ -264,13 +261,6 @@ class ScrubWorker:
         if has_other:
             self._gaps = self._gaps._replace(disk=True)
         return has_other
-
-    async def _remove_empty_leaf(self, directory: BlockDirectory, leaf: int) -> None:
-        """Release 1225d80 kept the directory of a deleted block, which takes space and an inode."""
-        try:
-            await self._store.files.single_files.remove_empty_leaf(directory, leaf)
-        except NodeError as error:
-            log.warning("scrub: %s", error.message)
 
     async def _probe_next_blocks(self) -> StepResult:
         """Queue the missing blocks among the next referenced ones, or finish the run if none are

@@ -24,7 +24,7 @@ from collections.abc import (
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_index import INDEX_TABLES, decode_location, location_row
 from garage_lite.core.block.refcount import block_refs_prefix, slice_of_references
 from garage_lite.core.cluster.agreed_time import STATE_NAME as RUNNING_TIME
@@ -40,7 +40,6 @@ from garage_lite.core.disk.block.directories import (
     open_directories,
 )
 from garage_lite.core.disk.block.disk_choice import Affinity
-from garage_lite.core.disk.block.writes import StoredBlocks
 from garage_lite.core.disk.lsm.recovery import set_position
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.monitor import Disks

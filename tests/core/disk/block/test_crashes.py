@@ -12,7 +12,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.errors import BlockCorrupt, DataDirError, DiskFull, StorageFailed
 from garage_lite.core.health.disks import DiskState
 from tests.core.block_world import CONTENTS, ONE, TWO, World, check, heard
-from tests.core.blocks_on_disk import named
+from tests.core.blocks_on_disk import named, put_batch
 from tests.sim.harness.loop import run
 
 SEEDS = range(4)
@@ -114,8 +114,9 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         tried += 1
         nth += 5 if forever else 2
     assert tried > 50
-    # In the other runs, the result of the failed call was also available another way.
-    assert refused > tried // 2
+    # In the other runs, the result of the failed call was also available another way, or the
+    # other disk took the block.
+    assert refused > tried // 3
 
 
 def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
@@ -125,7 +126,7 @@ def test_errors_of_each_kind_of_call_keep_their_kind() -> None:
         world.files.fail_if(lambda name, path: error * (name == call and MARKER_NAME not in path))
         plain = CONTENTS[0]
         try:
-            await store.put_batch([(named(plain), [plain])], compress=True)
+            await put_batch(store, [(named(plain), [plain])], compress=True)
         except Exception as failed:
             return type(failed).__name__
         return "stored"
@@ -224,23 +225,22 @@ def test_a_full_disk_is_refused_by_its_reserve_before_it_fails() -> None:
         await world.put(CONTENTS[0])
         assert not world.refused
         with pytest.raises(DiskFull):
-            await store.put_batch([(named(CONTENTS[1]), [CONTENTS[1]])], compress=False)
+            await put_batch(store, [(named(CONTENTS[1]), [CONTENTS[1]])], compress=False)
         await world.delete(CONTENTS[0])
         assert not world.refused
 
     run(scenario())
 
 
-def test_without_fsync_nothing_is_synced_and_everything_works() -> None:
+def test_without_fsync_a_put_does_not_endanger_the_file_that_it_replaces() -> None:
     async def scenario() -> None:
         world = World.new(8)
-        store = await world.open(ONE, fsync=False)
-        world.files.fail_if(lambda call, _: errno.EIO if call.startswith("sync") else 0)
+        await world.open(ONE)
         await world.put(CONTENTS[0])
+        await world.open(ONE, fsync=False)
         await world.put(CONTENTS[0])
-        await world.put(CONTENTS[6])
-        await world.delete(CONTENTS[6])
         assert not world.refused
-        assert await store.get(named(CONTENTS[0])) == CONTENTS[0]
+        for crash in world.files.crashes(8, variants=3):
+            await check(crash.files, crash.marks, 8)
 
     run(scenario())

@@ -9,9 +9,9 @@ import pytest
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.errors import DataDirError, DiskFull
+from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import GIB
-from tests.core.blocks_on_disk import MemoryState, named, open_blocks
+from tests.core.blocks_on_disk import MemoryState, named, open_blocks, put_batch
 
 
 async def test_directories_are_made_with_their_parents(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ async def test_a_replaced_directory_is_refused_until_it_is_taken_over(tmp_path: 
         await open_blocks(tmp_path, state)
     marker.write_bytes(b"")
     blocks = await open_blocks(tmp_path, state)
-    await blocks.put_batch([(named(b"x"), [b"x"])], compress=False)
+    await put_batch(blocks, [(named(b"x"), [b"x"])], compress=False)
     assert await (await open_blocks(tmp_path, state)).get(named(b"x")) == b"x"
 
 
@@ -47,17 +47,22 @@ async def test_directories_may_leave_and_come_back(tmp_path: Path) -> None:
     await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
 
 
+async def copies_of(blocks):
+    leaves = [await blocks.next_leaf(directory, 0) for directory in blocks.directories]
+    return [copy for _, copies in filter(None, leaves) for copy in copies]
+
+
 async def test_swapped_mounts_are_recognised(tmp_path: Path) -> None:
     state = MemoryState()
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
     block = named(b"x")
-    await blocks.put_batch([(block, [b"x"])], compress=False)
-    (before,) = blocks.single_files.io.copies(block)
+    await put_batch(blocks, [(block, [b"x"])], compress=False)
+    (before,) = await copies_of(blocks)
     (tmp_path / "d").rename(tmp_path / "x")
     (tmp_path / "e").rename(tmp_path / "d")
     (tmp_path / "x").rename(tmp_path / "e")
     swapped = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
-    (after,) = swapped.single_files.io.copies(block)
+    (after,) = await copies_of(swapped)
     assert after.directory.id == before.directory.id and after.path != before.path
     assert await swapped.get(block) == b"x"
 
@@ -105,35 +110,3 @@ async def test_the_reserve_is_a_hundredth_of_the_disk_and_a_gigabyte_at_most(
 
     big = await open_blocks(tmp_path / "b", MemoryState(), Big(), reserve_bytes=None)
     assert big.directories[0].reserve_bytes == GIB
-
-
-async def test_the_folders_of_a_block_are_synced_until_they_are_durable(tmp_path: Path) -> None:
-    class Recording(LocalFiles):
-        synced = 0
-        full = False
-
-        def sync_directory(self, path: str) -> None:
-            self.synced += 1
-            super().sync_directory(path)
-
-        def rename(self, old: str, new: str) -> None:
-            if self.full:
-                raise OSError(errno.ENOSPC, "no")
-            super().rename(old, new)
-
-    files = Recording()
-    blocks = await open_blocks(tmp_path, MemoryState(), files)
-    contents = [text for n in range(2000) if named(text := b"%d" % n)[0] == 7]
-    assert len({named(text)[1] for text in contents[:4]}) == 4
-
-    async def syncs(text: bytes) -> int:
-        before = files.synced
-        await blocks.put_batch([(named(text), [text])], compress=False)
-        return files.synced - before
-
-    assert [await syncs(text) for text in contents[:2]] == [3, 2]
-    files.full = True
-    with pytest.raises(DiskFull):
-        await syncs(contents[2])
-    files.full = False
-    assert [await syncs(text) for text in contents[2:4]] == [3, 2]

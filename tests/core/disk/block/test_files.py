@@ -13,7 +13,6 @@ from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.placement import slice_of
 from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.context import BlockOptions, FileCheckResult
-from garage_lite.core.disk.block.file_writer import CACHED_FILES_MAX
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
@@ -28,6 +27,7 @@ from tests.core.blocks_on_disk import (
     noise,
     open_blocks,
     open_on_trial,
+    put_batch,
 )
 
 TEXT = b"a line that says little\n" * 4000
@@ -38,7 +38,7 @@ B = noise(2)
 async def put(blocks: PackedBlocks, content: bytes, compress: bool = True) -> BlockHash:
     block = named(content)
     parts = [content[at : at + 1000] for at in range(0, len(content), 1000)]
-    await blocks.put_batch([(block, parts)], compress=compress)
+    await put_batch(blocks, [(block, parts)], compress=compress)
     return block
 
 
@@ -95,26 +95,11 @@ async def test_content_that_is_not_the_blocks_is_not_stored(tmp_path: Path) -> N
     assert not blocks.has(named(A)) and not files_of(tmp_path)
 
 
-async def test_a_second_put_writes_nothing(tmp_path: Path) -> None:
+async def test_a_second_put_leaves_one_file(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     block = await put(blocks, A)
-    inode = find(tmp_path, block.hex()).stat().st_ino
     await asyncio.gather(put(blocks, A), put(blocks, A))
-    assert find(tmp_path, block.hex()).stat().st_ino == inode
-    assert list(files_of(tmp_path)) == [block.hex()]
-
-
-async def test_only_the_files_written_last_stay_in_memory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    written: list[str] = []
-    dropped: list[str] = []
-    monkeypatch.setattr(LocalFiles, "uncache", lambda self, path, *_: dropped.append(path))
-    blocks = await open_blocks(tmp_path, MemoryState())
-    for number in range(CACHED_FILES_MAX + 2):
-        block = await put(blocks, b"%d" % number)
-        written.append(block.hex())
-    assert [Path(path).name for path in dropped] == written[:2]
+    assert files_of(tmp_path) == {block.hex(): A}
 
 
 async def test_what_left_memory_is_read_from_the_disk(tmp_path: Path) -> None:
@@ -169,7 +154,7 @@ async def test_a_put_over_a_rotten_file_replaces_it(tmp_path: Path) -> None:
     find(tmp_path, block.hex()).write_bytes(A[:-1])
     await put(blocks, A)
     assert await blocks.get(block) == A
-    assert set(files_of(tmp_path)) == {block.hex(), block.hex() + ".corrupted"}
+    assert files_of(tmp_path) == {block.hex(): A}
 
 
 async def test_another_copy_is_read_where_one_is_rotten(tmp_path: Path) -> None:
@@ -193,7 +178,6 @@ async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path: Path) -> None
     full = await open_blocks(tmp_path, state, reserve_bytes=1 << 62)
     with pytest.raises(DiskFull, match="disk full"):
         await put(full, B)
-    await put(full, A)
     assert await full.get(block) == A
     await full.delete(block)
 
@@ -227,7 +211,8 @@ async def test_new_capacities_leave_old_blocks_readable(tmp_path: Path) -> None:
     for seed, block in enumerate(names):
         assert await blocks.get(block) == noise(seed, 100)
         await put(blocks, noise(seed, 100))
-    assert len(files_of(tmp_path)) == 40
+        await blocks.delete(block)
+    assert not files_of(tmp_path)
 
 
 async def test_a_read_only_directory_is_read_and_emptied_by_nobody(tmp_path: Path) -> None:

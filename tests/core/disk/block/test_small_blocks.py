@@ -10,7 +10,7 @@ from garage_lite.core.disk.block.context import SMALL_BLOCK_BYTES_MAX
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import BlockMissing
 from garage_lite.core.lsm.cache import ByteCache
-from tests.core.blocks_on_disk import named, noise
+from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import packed_blocks
 
 
@@ -22,7 +22,7 @@ async def store(request, tmp_path):
 
 async def fill(store, cache_bytes, contents):
     store.context.small_cache = ByteCache(cache_bytes)
-    await store.put_batch([(named(one), [one]) for one in contents], compress=False)
+    await put_batch(store, [(named(one), [one]) for one in contents], compress=False)
 
 
 async def is_cached(store, content):

@@ -14,7 +14,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
-from tests.core.blocks_on_disk import MemoryState, noise, open_on_trial
+from tests.core.blocks_on_disk import MemoryState, noise, open_on_trial, put_batch
 
 
 async def opened(path: Path, state: MemoryState) -> PackedBlocks:
@@ -27,7 +27,7 @@ def block(number: int) -> BlockHash:
 
 
 async def put(files: PackedBlocks, number: int) -> None:
-    await files.put_batch([(block(number), [noise(number, 300 * number + 1)])], compress=False)
+    await put_batch(files, [(block(number), [noise(number, 300 * number + 1)])], compress=False)
 
 
 def on_disk(path: Path) -> int:
@@ -84,6 +84,6 @@ async def test_batches_fill_the_storage_limit_and_never_exceed_it(tmp_path: Path
     with pytest.raises(DiskFull, match="storage limit reached"):
         for first in range(0, 100, 4):
             batch = [(block(number), [noise(number, size)]) for number in range(first, first + 4)]
-            await files.put_batch(batch, compress=False)
+            await put_batch(files, batch, compress=False)
     assert limit - 2 * size < files.space.used_bytes == on_disk(tmp_path) <= limit
     await files.close()

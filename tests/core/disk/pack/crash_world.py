@@ -16,11 +16,11 @@ from contextlib import asynccontextmanager, contextmanager
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_index import location_row
-from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.errors import DataDirError, NodeError, StartupError
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Removal
-from tests.core.blocks_on_disk import named, noise
+from garage_lite.core.workers.block.convert import convert, finish_conversion
+from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import maintain, move_packs, packed_blocks
 from tests.sim.harness.blocks import PADDING_BYTES, index_errors, locations, packs
 from tests.sim.harness.files import SimFiles
@@ -83,7 +83,7 @@ class World:
     async def _put(self, content):
         self.files.mark(("putting", content))
         with self._may_fail():
-            await self.store.put_batch([(named(content), [content])], compress=True)
+            await put_batch(self.store, [(named(content), [content])], compress=True)
             self.files.mark(("put", content))
 
     async def put_batch(self, contents):
@@ -91,7 +91,7 @@ class World:
         for one in contents:
             self.files.mark(("putting", one))
         with self._may_fail():
-            await self.store.put_batch([(named(one), [one]) for one in contents], compress=True)
+            await put_batch(self.store, [(named(one), [one]) for one in contents], compress=True)
             for one in contents:
                 self.files.mark(("put", one))
 

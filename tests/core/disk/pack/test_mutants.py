@@ -76,9 +76,9 @@ def truncating_first(original):
 
 
 def removing_once_read(original):
-    def read_stored(io, copy, *, sync=False):
-        stored = original(io, copy, sync=sync)
-        if copy.location is None and not sync:  # a put that finds the file syncs it
+    def read_stored(io, copy):
+        stored = original(io, copy)
+        if copy.location is None:
             io.files.remove(copy.path)
         return stored
 

@@ -12,9 +12,9 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import HEADER_BYTES, pack_path
 from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFile, LocalFiles
-from garage_lite.core.disk.pack.convert import convert, finish_conversion
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
-from tests.core.blocks_on_disk import named, noise
+from garage_lite.core.workers.block.convert import convert, finish_conversion
+from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
 
 FILES = LocalFiles()
@@ -22,7 +22,7 @@ FILES = LocalFiles()
 
 async def put(store, *contents):
     await asyncio.gather(
-        *(store.put_batch([(named(one), [one])], compress=True) for one in contents)
+        *(put_batch(store, [(named(one), [one])], compress=True) for one in contents)
     )
 
 
@@ -235,10 +235,13 @@ async def test_single_files_are_read_and_converted(tmp_path):
     assert "format 1" in marker.read_text() and not packs(tmp_path)
     async with packed_blocks(FILES, tmp_path) as store:
         assert "format 2" in marker.read_text()
-        await put(store, *contents)
-        assert not packs(tmp_path), "they are deduplicated"
         await assert_stored(store, contents)
-        assert await convert(store, store.directories[0], await walk(store)) == len(contents)
+        await put(store, *contents[:3])
+        await assert_stored(store, contents)
+        assert (packed := store.index.location(named(contents[0])))
+        files = [copy for copy in await walk(store) if copy.location is None]
+        assert await convert(store, store.directories[0], files) == len(contents)
+        assert store.index.location(named(contents[0])) == packed, "a block is packed twice"
         await finish_conversion(store)
         assert not store.has_single_files and not list(tmp_path.glob("data/??"))
         await assert_stored(store, contents)

@@ -18,6 +18,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table, block_ref_row
 from garage_lite.core.store.objects import writer
 from garage_lite.core.store.objects.requests import WriteCondition
+from tests.core.blocks_on_disk import put_batch
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
@@ -97,7 +98,7 @@ async def test_a_rejected_upload_queues_its_single_file_for_deletion(w):
 
 
 async def test_an_upload_waits_for_a_deletion_that_has_begun(w):
-    await w.files.put_batch([(HASH, [CONTENT])], compress=False)
+    await put_batch(w.files, [(HASH, [CONTENT])], compress=False)
     async with w.blocks.store.locks.hold(HASH):
         put = asyncio.create_task(w.put(b"key", CONTENT))
         await until_async(lambda: w.blocks.store.leases.held(HASH) or put.done(), pause=0)

@@ -36,7 +36,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.variables import LiveVariables
-from tests.core.blocks_on_disk import named, open_packed
+from tests.core.blocks_on_disk import named, open_packed, put_batch
 from tests.core.tables_on_disk import lone_tables
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
@@ -151,7 +151,7 @@ class Node:
         block = named(plain)
         async with self.store.locks.hold(block):
             await self.refer(block, data)
-            await self.store.files.put_batch([(block, [plain])], compress=True)
+            await put_batch(self.store.files, [(block, [plain])], compress=True)
         return block
 
     async def refer(self, block: BlockHash, data: int) -> None:
@@ -165,7 +165,7 @@ class Node:
 
     async def orphan(self, plain: bytes) -> BlockHash:
         """Write a block that no row refers to."""
-        await self.store.files.put_batch([(named(plain), [plain])], compress=False)
+        await put_batch(self.store.files, [(named(plain), [plain])], compress=False)
         return named(plain)
 
     def position(self, block: BlockHash) -> tuple[str, int]:

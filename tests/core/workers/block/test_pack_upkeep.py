@@ -20,7 +20,7 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Removal
 from garage_lite.core.workers.block.packs import PackWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner, WorkerState
-from tests.core.blocks_on_disk import named, noise
+from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.workers.block.block_node import Node
 from tests.core.workers.block.packed_node import (
     CONTENTS,
@@ -277,7 +277,7 @@ async def sealed_pack(contents, *, is_btrfs=False, has_holes=True):
     disk = SimFiles()
     disk.is_btrfs, disk.has_holes = is_btrfs, has_holes
     node = await Node.open(disk)
-    await node.store.files.put_batch([(named(one), [one]) for one in contents], compress=False)
+    await put_batch(node.store.files, [(named(one), [one]) for one in contents], compress=False)
     return await restarted(node)
 
 

@@ -220,6 +220,37 @@ def test_conversion_ends_although_a_nas_has_added_folders(is_removable):
     run(scenario())
 
 
+def test_conversion_removes_empty_leaves_and_the_files_of_blocks_that_were_stored_again():
+    async def scenario():
+        node, worker = await unconverted()
+        node.disk.make_directory("/data/ab/cd")
+        before = single_files(node)
+        await node.put(CONTENTS[0], 99)
+        assert node.store.files.index.location(named(CONTENTS[0])) and single_files(node) == before
+        await finish(worker)
+        assert not single_files(node) and not node.disk.exists("/data/ab")
+        await check(node, CONTENTS)
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("turns", [0, 3])
+def test_a_file_that_is_written_as_the_trial_ends_is_found(turns):
+    async def scenario():
+        node = await Node.open(packs=False)
+
+        async def put_later():
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            return await node.orphan(b"last")
+
+        _, block = await asyncio.gather(node.store.files.enable_packs(), put_later())
+        assert node.store.files.has(block)
+
+    for seed in range(4):
+        run(scenario(), seed)
+
+
 def test_conversion_waits_for_a_final_update_and_for_holds():
     async def scenario():
         node = await filled(packs=False)

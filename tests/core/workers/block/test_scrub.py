@@ -378,22 +378,6 @@ def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.Mo
     run(scenario())
 
 
-@pytest.mark.parametrize("block_format", ["single files"], indirect=True)
-def test_empty_leaf_directories_are_removed() -> None:
-    async def scenario() -> None:
-        node = await Node.open()
-        await node.put(noise(0, 40), 0)
-        kept = named(noise(0, 40))
-        empty = f"/data/{kept[0]:02x}/{kept[1] ^ 1:02x}"
-        node.disk.make_directory(empty)
-        scrub = scrub_of(node)
-        await scrub.command("start")
-        assert await steps(scrub) == 1
-        assert not node.disk.exists(empty) and node.store.files.has(kept)
-
-    run(scenario())
-
-
 @pytest.mark.parametrize("block_format", ["packs"], indirect=True)
 @pytest.mark.parametrize("is_resumed", [False, True])
 def test_packs_are_read_from_start_to_end(is_resumed: bool, monkeypatch) -> None:

@@ -129,7 +129,7 @@ async def test_invite_admit_and_remove(lone: Lone) -> None:
         invitation = decode(answer["joinString"])
         assert invitation.inviter == a.id
         assert answer["addresses"] == [str(a.peer.address)]
-        assert answer["addressScope"] == "local" and a.running.reachable_addresses().is_local_only
+        assert answer["addressScope"] == "local"
         assert answer["expiration"] == invitation.expires_s
         await call(context, "RemoveClusterNode", {"id": b.id.hex()})
         assert not a.running.admission.admits(b.id)

@@ -29,6 +29,7 @@ from garage_lite.web.admin.handlers.health_probes import live_copies
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
+from tests.core.blocks_on_disk import put_batch
 from tests.core.net.mesh.mesh_world import nodes
 from tests.stored_blocks import Stored, stored_blocks
 from tests.waiting import until_async
@@ -88,11 +89,11 @@ async def test_a_disk_whose_writes_fail(lone, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(LocalFile, "write_at", fail)
         with pytest.raises(StorageFailed):
-            await files.put_batch([(BLOCK, [CONTENT])], compress=False)
+            await put_batch(files, [(BLOCK, [CONTENT])], compress=False)
         assert await verdicts(lone.context) == ({"disk_failed"}, "degraded", "warn")
         safety = (await lone.do("ListClusterTroubles"))["safety"]
         assert safety["readable"] and not safety["writable"]
-    await files.put_batch([(BLOCK, [CONTENT])], compress=False)
+    await put_batch(files, [(BLOCK, [CONTENT])], compress=False)
     assert await verdicts(lone.context) == ({"disk_failing"}, "healthy", "warn")
     await lone.here("AcknowledgeDisk", {"disk": files.directories[0].path})
     assert await verdicts(lone.context) == ALL_WELL

@@ -15,12 +15,7 @@ from garage_lite.core.disk.pack.stale import remove_stale_packs
 from garage_lite.core.errors import GarageLiteError, NodeError, StorageFailed
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.workers.block.emptying.copying import (
-    pack_sizes,
-    room_of,
-    seal_open_packs,
-    single_file_bytes,
-)
+from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of, seal_open_packs
 from garage_lite.core.workers.block.emptying.service import EmptyingJobs
 from garage_lite.core.workers.runtime.job import JobState
 
@@ -107,7 +102,9 @@ class Rebalance:
                 yield Step()
         blocks.space.count_again()
         for each in used:
-            size = await blocks.context.read(partial(single_file_bytes, blocks, each), each)
+            size = await blocks.context.read(
+                partial(blocks.single_files.estimated_bytes, each), each
+            )
             if size > sum(packs[each].values()) // 10:
                 self._fail(f"{each.path} has block files, which must first be moved into packs")
 

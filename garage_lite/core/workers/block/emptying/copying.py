@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
-from garage_lite.core.block.format import LEAVES, StoredBlock
+from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import STORED_BYTES_MAX, PackRecord, pack_path
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
@@ -22,9 +22,8 @@ from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.index import set_location
 from garage_lite.core.disk.pack.move import READ_BYTES, RETRIES, PackCopy, PackMover
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.disk.pack.writes import PackWrite
 from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, Unavailable
-from garage_lite.core.health.disks import TAKES_WRITES, DiskState
+from garage_lite.core.health.disks import TAKES_WRITES, UNAVAILABLE, DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.text.coded import coded
@@ -34,8 +33,6 @@ log = logging.getLogger(__name__)
 
 SEAL_POLL_SECONDS: Final = 0.1
 STEP_FILES_MAX: Final = 64
-_SAMPLE_FILES: Final = 256
-"""Hashes are spread evenly, so the size of all single files is estimated from this many."""
 
 
 def pack_sizes(blocks: PackedBlocks, directory: BlockDirectory) -> dict[bytes, int]:
@@ -55,22 +52,6 @@ def pack_sizes(blocks: PackedBlocks, directory: BlockDirectory) -> dict[bytes, i
     return sizes
 
 
-def single_file_bytes(blocks: PackedBlocks, directory: BlockDirectory) -> int:
-    """Estimate the size of a directory's single files. Blocks."""
-    leaf = count = size = 0
-    while blocks.has_single_files and count < _SAMPLE_FILES:
-        try:
-            if (found := blocks.single_files.io.next_leaf(directory, leaf)) is None:
-                return size
-            leaf, count = found[0] + 1, count + len(found[1])
-            size += sum(blocks.packs.io.files.file_size(copy.path) for copy in found[1])
-        except UnreadableFolder as error:
-            leaf, count = error.leaf + 1, count + 1
-        except OSError:
-            count += 1  # Copying finds out what is wrong.
-    return size * LEAVES // max(leaf, 1)
-
-
 def takes_data(directory: BlockDirectory) -> bool:
     return directory.writable and directory.disk.state in TAKES_WRITES
 
@@ -82,9 +63,8 @@ def room_of(directory: BlockDirectory) -> int:
 
 async def seal_open_packs(blocks: PackedBlocks, directory: BlockDirectory) -> None:
     """Seal the packs that are open in a directory now, once the writes to them are indexed."""
-    appender, open_packs = blocks.packs.appender, blocks.packs.appender.open_packs
-    queued = appender.submit(directory, lambda: None, sync=False)  # they may open another pack
-    await blocks.context.jobs_of(directory).wait(queued, "a pack was not closed")
+    open_packs = blocks.packs.appender.open_packs
+    await blocks.packs.wait_for_appends(directory)  # they may open another pack
     packs = [pack for pack in list(open_packs.values()) if pack.directory is directory]
     await blocks.compaction.retire(packs)
     while any(pack.id in open_packs for pack in packs):
@@ -160,7 +140,7 @@ class DirectoryCopy:
             while self._file_passes_left:
                 self.phase = Phase.RETRYING if self._has_bad_files else Phase.COPYING
                 await self._copy_files()
-        self._blocks.single_files.io.abandoned.add(self._source)
+        self._blocks.single_files.abandoned.add(self._source)
 
     # --- packs
 
@@ -172,7 +152,7 @@ class DirectoryCopy:
         self._sizes = await self._mover.on_source(source, partial(pack_sizes, blocks, source))
         await self._add_unlisted_packs()
         if self._file_passes_left == RETRIES:
-            measure = partial(single_file_bytes, blocks, source)
+            measure = partial(blocks.single_files.estimated_bytes, source)
             self._file_bytes = await self._mover.on_source(source, measure)
         packs = sorted(pack for pack in self._sizes if not io.is_stale(pack, source))
         for pack in self._mover.copies.keys() - self._sizes.keys():
@@ -269,17 +249,15 @@ class DirectoryCopy:
                 batch, size = [], 0
         if batch:
             await self._store_files(batch, size)
-        # While files are written, one may have arrived just after the first pass had gone by.
-        is_first = self._file_passes_left == RETRIES and not self._blocks.writes_packs
         self._has_bad_files = bool(failed)
-        self._file_passes_left = self._file_passes_left - 1 if failed or is_first else 0
+        self._file_passes_left = self._file_passes_left - 1 if failed else 0
 
     async def _files(self) -> AsyncIterator[BlockCopy | None]:
         """Yield the files of the directory, and None for each folder that can't be listed."""
         source, leaf = self._source, 0
         while True:
             try:
-                listing = partial(self._blocks.single_files.io.next_leaf, source, leaf)
+                listing = partial(self._blocks.single_files.list_leaf, source, leaf)
                 found = await self._mover.on_source(source, listing)
             except UnreadableFolder as error:
                 if not await self._mover.on_source(source, partial(self._mover.answers, source)):
@@ -306,8 +284,12 @@ class DirectoryCopy:
             return False
         if blocks.writes_packs:
             return True
-        copies = await blocks.context.read(partial(blocks.single_files.io.copies, block))
-        return all(copy.directory.is_leaving for copy in copies)
+        for each in blocks.directories:
+            if not (each.is_leaving or each.disk.is_slow or each.disk.state in UNAVAILABLE):
+                size_in = partial(blocks.single_files.size_in, block, each)
+                if await blocks.context.read(size_in, each) is not None:
+                    return False
+        return True
 
     def _read(self, copy: BlockCopy) -> StoredBlock | None:
         """Return None for a file that is unreadable, corrupt or no longer there. Blocks."""
@@ -322,13 +304,10 @@ class DirectoryCopy:
     async def _store_files(self, batch: Sequence[tuple[BlockHash, StoredBlock]], size: int) -> None:
         blocks, record = self._blocks, self._record
         target = await self._choose_target(size + len(batch) * PAGE_BYTES)
-        if blocks.writes_packs:
-            with PackWrite(blocks.packs) as write:
-                await write.copy(target, batch)
-                await blocks.index.write(write.rows())
-        else:
-            await blocks.file_writer.copy(target, batch)
-        discount = partial(blocks.single_files.io.discount, self._source)
+        with blocks.begin_write() as write:
+            await write.copy(target, batch)
+            await blocks.index.write(write.rows())
+        discount = partial(blocks.single_files.discount, self._source)
         await self._mover.on_source(
             self._source, lambda: [discount(b, one.size) for b, one in batch]
         )

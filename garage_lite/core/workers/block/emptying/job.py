@@ -75,7 +75,7 @@ class Emptying:
     async def run(self) -> None:
         while not await self._run_once():
             log.warning("Another disk was given up, so %s is looked at again.", self.source.path)
-            self._blocks.single_files.io.abandoned.discard(self.source)
+            self._blocks.single_files.abandoned.discard(self.source)
             self._is_copied = False
 
     async def _run_once(self) -> bool:

@@ -32,8 +32,8 @@ async def use_again(blocks: PackedBlocks, directory: BlockDirectory) -> bool:
         if pack in indexed and (io.known_directory(pack) or not other.is_available):
             elsewhere[pack] = other.id
     await io.pins.pin_all(elsewhere)
-    blocks.single_files.io.abandoned.discard(directory)
-    blocks.has_single_files = blocks.single_files.may_exist = True  # until it has been looked at
+    blocks.single_files.abandoned.discard(directory)
+    blocks.single_files.may_exist = True  # until it has been looked at
     directory.takes_packs = blocks.writes_packs and not directory.read_only
     directory.disk.note(DiskEvent.EMPTYING_STOPPED)
     await directory.disk.examine(STALL_SECONDS)

@@ -14,12 +14,7 @@ from garage_lite.core.disk.monitor import Disk, SmallState
 from garage_lite.core.errors import InvalidArgument, NodeError, StorageFailed
 from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
 from garage_lite.core.text.coded import coded
-from garage_lite.core.workers.block.emptying.copying import (
-    pack_sizes,
-    room_of,
-    single_file_bytes,
-    takes_data,
-)
+from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of, takes_data
 from garage_lite.core.workers.block.emptying.healing import Healers, look_again
 from garage_lite.core.workers.block.emptying.job import Emptying
 from garage_lite.core.workers.block.emptying.record import (
@@ -230,7 +225,7 @@ class EmptyingJobs:
         def measure() -> int:
             sizes = pack_sizes(blocks, source).items()
             packed = sum(size for pack, size in sizes if not blocks.packs.io.is_stale(pack, source))
-            return packed + single_file_bytes(blocks, source)
+            return packed + blocks.single_files.estimated_bytes(source)
 
         try:
             needed = await blocks.context.read(measure, source)
@@ -328,7 +323,7 @@ class EmptyingJobs:
 
     def _stop_emptying(self, source: BlockDirectory) -> None:
         source.disk.note(DiskEvent.EMPTYING_STOPPED)
-        self._blocks.single_files.io.abandoned.discard(source)
+        self._blocks.single_files.abandoned.discard(source)
         self._blocks.packs.io.pins.is_cleanup_due = True
         self._blocks.space.count_again()
 
