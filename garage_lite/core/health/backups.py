@@ -12,8 +12,9 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.records import codes_in, pack, stored, unpack
 from garage_lite.core.schedule import Schedule
-from garage_lite.core.text.coded import code_json, code_of, coded, value_of
+from garage_lite.core.text.coded import code_of, coded, value_of
 from garage_lite.core.text.released import received
 
 TAG: Final = 1
@@ -76,6 +77,7 @@ def problem_codes(message: str) -> set[str]:
     return set(value_of(message, "problems").split())
 
 
+@stored("left_out")
 class GoodBackup(NamedTuple):
     """A complete backup, made by the schedule or by a command."""
 
@@ -141,10 +143,6 @@ class CheckPass(NamedTuple):
     """The end of the last whole pass."""
     step: int = 0
     """Grows with each change, and so tells the later of two saved states without a clock."""
-
-    @classmethod
-    def unpack(cls, fields: Sequence[Any]) -> CheckPass:
-        return cls(*fields[: len(cls._fields)])
 
 
 def pass_days(address: str) -> int:
@@ -398,30 +396,12 @@ class BackupSchedule(NamedTuple):
         rule = Schedule(SAMPLE_SECONDS if is_settled else SAMPLE_SECONDS // 4)
         return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 
-    @classmethod
-    def unpack(cls, fields: list[Any], codes: Mapping[str, object]) -> BackupSchedule:
-        found = cls(*fields[: len(cls._fields)])
-        return found._replace(
-            failure=found.failure and FailedRun(*_with_code(found.failure, codes)),
-            verification=found.verification
-            and Verification(*_with_code(found.verification, codes)),
-            retention=tuple(found.retention),
-            left_out=tuple(found.left_out),
-            good_left_out=tuple(found.good_left_out),
-            shortage=tuple(found.shortage),
-            old_versions=found.old_versions and OldVersions(*found.old_versions[:3]),
-            disks=tuple((backup, at_ms) for backup, at_ms in found.disks),
-            reported_packs=tuple(found.reported_packs),
-            damaged=tuple(DamagedGeneration(*each[:3]) for each in found.damaged),
-            check=found.check and CheckPass.unpack(found.check),
-            full_check=found.full_check and CheckPass.unpack(found.full_check),
-        )
 
-
-def _with_code(result: Sequence[Any], codes: Mapping[str, object]) -> list[Any]:
+def _with_code(result: Any, codes: Mapping[str, object]) -> Any:
     """Give its code to the message of a stored failure or verification."""
-    at_ms, text, *more = result
-    return [at_ms, text and received(text, codes.get(text)), *more]
+    if result is None or not (text := result[1]):
+        return result
+    return result._replace(**{result._fields[1]: received(text, codes.get(text))})
 
 
 @dataclass(frozen=True, slots=True)
@@ -502,7 +482,7 @@ class BackupRecord:
         return self.changed(address, run=max(self.run_of(address) + 1, now_ms))
 
     def succeeded(self, backup: GoodBackup) -> BackupRecord:
-        made_ms, address, objects, size, left_out = backup
+        made_ms, address, objects, size, left_out = backup[:5]
         record = self.changed(address, good_ms=made_ms, objects=objects, size=size, failure=None)
         record = record.changed(address, good_left_out=left_out, shortage=())
         return replace(record.changed(address, is_unfinished=False), last_good=backup)
@@ -523,14 +503,12 @@ class BackupRecord:
     def rows(self) -> dict[str, bytes]:
         """Return the state to store, by name. The rows must be written together."""
         folder, good = self.schedule, self.last_good
-        single = [folder and folder[:5], good and good[:4], folder and folder.failure]
-        results = (
-            found for each in self.destinations for found in (each.failure, each.verification)
-        )
-        codes = {each[1]: code_json(each[1]) for each in results if each and code_of(each[1])}
+        failure = folder and folder.failure
+        single = [folder and folder[:5], good and good[:4], failure and pack(failure)]
+        schedules = [pack(each) for each in self.destinations]
         return {
             STATE_NAME: encode(TAG, single),
-            DESTINATIONS_NAME: encode(TAG, [self.destinations, good, codes]),
+            DESTINATIONS_NAME: encode(TAG, [schedules, good and pack(good), codes_in(schedules)]),
         }
 
     @classmethod
@@ -541,10 +519,17 @@ class BackupRecord:
         folder, good, failure = decode(single, TAG) if single else (None, None, None)
         schedules, *more = decode(several, TAG) if several else [()]
         codes: Any = more[1] if len(more) > 1 else {}
-        destinations = (BackupSchedule.unpack(each, codes) for each in schedules)
+        destinations = tuple(
+            each._replace(
+                failure=_with_code(each.failure, codes),
+                verification=_with_code(each.verification, codes),
+            )
+            for each in unpack(list[BackupSchedule], schedules)
+        )
         if good and more and more[0] and more[0][:4] == good:
-            good = [*good, tuple(more[0][4])]
-        record = cls(tuple(destinations), GoodBackup(*good) if good else None)
+            record = cls(destinations, unpack(GoodBackup, more[0]))
+        else:
+            record = cls(destinations, GoodBackup(*good) if good else None)
         before = record.schedule
         if folder is None:
             others = (each for each in record.destinations if not each.is_folder)
@@ -558,7 +543,7 @@ class BackupRecord:
             since_ms=since_ms,
             good_ms=good_ms,
             run=run,
-            failure=FailedRun(*_with_code(failure, codes)) if failure else None,
+            failure=_with_code(unpack(FailedRun, failure), codes) if failure else None,
         )
         if (last := record.last_good) is not None and last[:2] == (good_ms, address):
             return record.changed(address, objects=last.objects, size=last.size)

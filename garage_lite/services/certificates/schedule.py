@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Final, Literal
 
 from garage_lite.core.backoff import backoff
+from garage_lite.core.records import stored
 
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 60 * MINUTE_MS
@@ -16,6 +17,7 @@ RETRY_MAX_MS: Final = 24 * HOUR_MS
 RETRY_RATE_LIMITED_MS: Final = 3 * HOUR_MS
 
 
+@stored("obtained_ms expires_ms directory_url")
 @dataclass(frozen=True, slots=True)
 class CertificateRecord:
     """What is known about the certificate of one name. Times are 0 if they do not apply."""

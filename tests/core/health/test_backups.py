@@ -33,6 +33,7 @@ from garage_lite.core.health.events import (
     newest_first,
     still_open,
 )
+from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import with_code
 from garage_lite.core.text.released import received
 from garage_lite.web.admin.handlers.event_messages import sentence_of
@@ -140,7 +141,7 @@ def test_the_position_of_a_check_is_stored_and_may_gain_fields():
     check = CheckPass("id", 5, b"name", 1, 2)
     record = BOTH.changed(FRIEND, check=check, full_check=check._replace(position=None))
     assert BackupRecord.load(record.rows().get).destinations == record.destinations
-    assert CheckPass.unpack([*check, "later"]) == check
+    assert unpack(CheckPass, [*check, "later"]) == check
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.model.rowkeys import Table, local_row
+from garage_lite.core.records import pack, unpack
 
 TAG: Final = 1
 QUEUES_ROW: Final = local_row(Table.NOTIFICATION, b"")
@@ -41,13 +42,12 @@ class Queues(NamedTuple):
     """Events that this node has ever dropped."""
 
     def encode(self) -> bytes:
-        return encode(TAG, [dict(sorted(self.spans.items())), self.dropped])
+        return encode(TAG, pack(self))
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes | None) -> Queues:
-        spans, dropped = ({}, 0) if data is None else decode(data, TAG)
-        return cls({name: (first, end) for name, (first, end) in spans.items()}, dropped)
+        return cls({}, 0) if data is None else unpack(cls, decode(data, TAG))
 
 
 class EventOrigin(NamedTuple):
@@ -76,11 +76,10 @@ class Event(NamedTuple):
 
     def encode(self) -> bytes:
         if self.headers is None:  # Versions below feature level 3 can read this row.
-            return encode(TAG, [*self[:-2], list(self.origin[:-1])])
-        return encode(TAG, [*self[:-2], list(self.origin), self.headers])
+            return encode(TAG, pack(self._replace(origin=self.origin._replace(user_agent=""))))
+        return encode(TAG, pack(self))
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> Event:
-        event = cls(*decode(data, TAG))
-        return event._replace(origin=EventOrigin(*event.origin))
+        return unpack(cls, decode(data, TAG))

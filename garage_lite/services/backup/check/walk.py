@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgpack
 
+from garage_lite.core import records
 from garage_lite.core.health.backups import CheckPass, Progress
 from garage_lite.services.backup.check.suspects import named_suspects, read_claimed, unread_suspects
 from garage_lite.services.backup.opening.connect import Repository
@@ -118,11 +119,11 @@ class Walk:
 
     async def _cached(self, name: str) -> CheckPass | None:
         data = await self._blobs.cache.get(name)
-        return CheckPass.unpack(msgpack.unpackb(data)) if data else None
+        return records.unpack(CheckPass, msgpack.unpackb(data)) if data else None
 
     async def _put(self, name: str) -> None:
         if self._resumable is not None:
-            await self._blobs.cache.put(name, msgpack.packb(self._state))
+            await self._blobs.cache.put(name, msgpack.packb(records.pack(self._state)))
 
     async def _save(self) -> None:
         self._saved_us = self._clock.monotonic_us()

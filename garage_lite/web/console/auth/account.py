@@ -27,6 +27,7 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, 
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.records import unpack
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.tasks import TaskSet
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
@@ -90,7 +91,7 @@ class NodeAccount:
             found = json.loads(text)
             self._password = found["password"]
             self.second_factor = found.get("secondFactor")
-            stored = [*(LoginSession(**each) for each in found["sessions"]), *named]
+            stored = [*unpack(list[LoginSession], found["sessions"]), *named]
             remembered = set(found.get("remembered", ()))
             return Sessions(replace(each, is_remembered=each.id in remembered) for each in stored)
         except (OSError, ValueError, KeyError, TypeError) as error:
@@ -102,7 +103,7 @@ class NodeAccount:
     def _load_named(self) -> list[LoginSession]:
         try:
             text = read_whole(self._files, f"{self.directory}/{SESSIONS_NAME}", 2 * MIB)
-            found = [LoginSession(**each) for each in json.loads(text or "[]")]
+            found = unpack(list[LoginSession], json.loads(text or "[]"))
             return [each for each in found if each.account and each.id]
         except (OSError, ValueError, KeyError, TypeError) as error:
             log.warning("%s can't be read, so members must log in again: %s", SESSIONS_NAME, error)

@@ -19,6 +19,8 @@ from dataclasses import dataclass, replace
 from hashlib import blake2b
 from typing import Any, Final
 
+from garage_lite.core.records import pack, stored
+
 TOKEN_BYTES: Final = 32
 DAY_SECONDS: Final = 86_400
 IDLE_SECONDS_MAX: Final = 12 * 3600
@@ -34,10 +36,9 @@ _SEEN_SECONDS: Final = 60
 """Resolution of a session's last-used time."""
 _CLOCK_SET_S: Final = 1_672_531_200
 """The start of 2023. An earlier time is from a clock that was never set."""
-_STORED: Final = ("digest", "since_s", "seen_s", "address", "agent")
-"""The fields that every release reads. It refuses a session that has any other."""
 
 
+@stored(transient="is_remembered seen_uptime_s")
 @dataclass(frozen=True, slots=True)
 class LoginSession:
     """One logged-in browser."""
@@ -167,9 +168,7 @@ class Sessions:
 
     def as_json(self, *, named: bool = False) -> list[dict[str, Any]]:
         """Return the sessions of the named accounts, or the others, as every release reads them."""
-        fields = (*_STORED, "account", "stamp") if named else _STORED
-        found = (each for each in self._sessions.values() if bool(each.account) == named)
-        return [{name: getattr(each, name) for name in fields} for each in found]
+        return [pack(each) for each in self._sessions.values() if bool(each.account) == named]
 
     def remembered_ids(self) -> list[str]:
         return [each.id for each in self._sessions.values() if each.is_remembered]

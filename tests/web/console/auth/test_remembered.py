@@ -129,7 +129,7 @@ async def test_the_files_have_no_token_and_suit_an_earlier_release(box):
     assert not any(cookie.encode() in own + named for cookie in cookies)
     known = ["digest", "since_s", "seen_s", "address", "agent"]
     assert list(json.loads(own)["sessions"][0]) == known
-    assert list(json.loads(named)[0]) == [*known, "account", "stamp"]
+    assert list(json.loads(named)[0]) == [*known, "account"]
     assert json.loads(_without_sessions(own)) == {"password": None, "sessions": []}
     replace_whole(box.files, WHERE, ACCOUNT_NAME, _without_sessions(own))
     assert not await visit(box, cookies[0])
