@@ -2,9 +2,8 @@
 
 s3          the operations: listings, objects, multipart uploads and bucket settings
 connection  sends signed requests, finds the region, and retries
-endpoint    a server's address and credentials, and the URL of a request
+endpoint    a server's address and credentials, and the region and URL of a request
 providers   the storage providers that are known by their hosts, and how they differ
-regions     the region of a request, and where data may be stored
 bodies      streamed request and response bodies
 documents   parses the XML of responses
 errors      the errors, by cause
