@@ -8,15 +8,18 @@ both without the final period. `{}` stands for a value. Where the translation ha
 value is itself a message and is translated too. `{1}` accepts only a single word. Text that the
 catalog does not know stays English, so that a cause is never hidden.
 
-The console's static/server-messages.js applies the same catalogs by the same rules.
+This is the only translator of such messages. The console's scripts get the translations of a
+response's messages together with that response (`messages_in`, `translations`).
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
-from functools import cache
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -24,8 +27,19 @@ from garage_lite.core.text.coded import CodedText
 
 DIRECTORY: Final = Path(__file__).parent / "locales" / "server"
 CHARACTERS_MAX: Final = 1500
-"""Longer messages are not translated, which bounds the time that matching takes."""
+CLAUSES_MAX: Final = 50
+"""Longer messages are not translated by wording, which bounds the time that matching takes."""
+RESPONSE_SECONDS: Final = 2.0
+"""Time for the messages of one response. The rest stay English until it is requested again."""
 
+_MESSAGE_FIELD: Final = re.compile(
+    r"(advice|errors?|failing|failure|lastRestartAttempt|message|problems?|progress|reason|refusal"
+    r"|retrying|waiting|waitingFor|why)$",
+    re.IGNORECASE,
+)
+"""The ends of the names of the fields in which the console shows messages without a code."""
+_NODE_ID_LENGTH: Final = 64
+_BREAK: Final = re.compile(r"[.:] ")
 _PLACEHOLDER: Final = re.compile(r"\{[*1]?\}")
 _VALUES: Final = {"{}": ".*?", "{*}": ".*?", "{1}": r"\S+"}
 _FIRST_VALUE: Final = "(?:(?![.:] ).)*?"
@@ -64,10 +78,48 @@ def translate_message(language: str, message: str) -> str:
     """Return `message` in `language`, with quotation marks in place of backticks."""
     if isinstance(message, CodedText) and message.code in coded_catalog(language):
         text = _COMMAND.sub(_QUOTES[language], coded_catalog(language)[message.code])
-        return text.format_map(translated_values(language, message.values))
-    if language != "en" and len(message) <= CHARACTERS_MAX:
-        message = _translate(catalog(language), message)
+        values = translated_values(language, message.values)
+        with suppress(KeyError):  # Another release may give this code other values.
+            return text.format_map({name: _grouped(value) for name, value in values.items()})
+    is_short = len(message) <= CHARACTERS_MAX and len(_BREAK.findall(message)) <= CLAUSES_MAX
+    if language != "en" and is_short:
+        message = _by_wording(language, message)
     return _COMMAND.sub(_QUOTES[language], message)
+
+
+def messages_in(document: object, *, is_message: bool = False) -> Iterator[str]:
+    """Yield the messages of a response: every text with a code, and those in certain fields."""
+    if isinstance(document, CodedText) or (isinstance(document, str) and is_message):
+        yield document
+    elif isinstance(document, list | tuple):
+        for each in document:
+            yield from messages_in(each, is_message=is_message)
+    elif isinstance(document, dict):
+        for name, each in document.items():
+            is_of_node = is_message and len(str(name)) == _NODE_ID_LENGTH
+            is_of_worker = name == "name" and "queueLength" in document
+            is_field = is_of_node or is_of_worker or bool(_MESSAGE_FIELD.search(str(name)))
+            yield from messages_in(each, is_message=is_field)
+
+
+def translations(language: str, messages: Iterable[str]) -> dict[str, str]:
+    """Return the translations that differ from the English, by the English text."""
+    found, deadline = {}, time.monotonic() + RESPONSE_SECONDS
+    # The same text may be there with and without its code, and the last translation counts.
+    for message in sorted(messages, key=lambda each: isinstance(each, CodedText)):
+        if isinstance(message, CodedText) or time.monotonic() < deadline:
+            found[message] = translate_message(language, message)
+    return {english: text for english, text in found.items() if text != english}
+
+
+def _grouped(value: object) -> object:
+    """Write a number with the French separator of thousands."""
+    return f"{value:,}".replace(",", "\u202f") if isinstance(value, int) else value
+
+
+@lru_cache(maxsize=512)
+def _by_wording(language: str, message: str) -> str:
+    return _translate(catalog(language), message)
 
 
 def _translate(entries: dict[str, str], message: str) -> str:
@@ -81,7 +133,7 @@ def _translate(entries: dict[str, str], message: str) -> str:
     items = [_lookup(entries, item) for item in text.split(", ")] if ", " in text else [None]
     if None not in items:
         return before + ", ".join(filter(None, items)) + after
-    breaks = list(re.finditer(r"[.:] ", text))
+    breaks = list(_BREAK.finditer(text))
     for each in reversed(breaks):
         head = _lookup(entries, text[: each.start()])
         if head is not None or each is breaks[0]:
@@ -93,7 +145,7 @@ def _translate(entries: dict[str, str], message: str) -> str:
 def _lookup(entries: dict[str, str], text: str) -> str | None:
     for english, translation in entries.items():
         literals = english.split("{}")
-        if not all(literal in text for literal in literals):
+        if not (text.startswith(literals[0]) and _has_in_order(text, literals)):
             continue
         kinds = _PLACEHOLDER.findall(translation)
         pattern = re.escape(literals[0])
@@ -106,3 +158,13 @@ def _lookup(entries: dict[str, str], text: str) -> str | None:
                 result += (_translate(entries, value) if kind == "{*}" else value) + literal
             return result
     return None
+
+
+def _has_in_order(text: str, literals: list[str]) -> bool:
+    """Test this first, because a pattern with several values can take long to fail."""
+    position = 0
+    for literal in literals[:-1]:
+        if (position := text.find(literal, position)) < 0:
+            return False
+        position += len(literal)
+    return text.endswith(literals[-1], position)

@@ -27,6 +27,7 @@ from playwright.sync_api import (
     expect,
 )
 
+from garage_lite.web.server_messages import messages_in, translations
 from tests.host_network import stable_addresses
 
 NAME: Final = "garage.local"
@@ -129,3 +130,8 @@ def check_fits(page: Page) -> None:
     """Assert that the page does not scroll horizontally."""
     wide = page.evaluate("document.documentElement.scrollWidth - window.innerWidth")
     assert wide <= 0, f"{wide} px too wide"
+
+
+def in_french(value: object) -> dict[str, object]:
+    """Return a made-up response as the node would send it to a French page."""
+    return {"serverTranslations": translations("fr", messages_in(value)), "value": value}

@@ -12,7 +12,7 @@ from garage_lite.core.disk.lsm.recovery import MANIFEST, MANIFEST_COPY
 from garage_lite.core.health.disks import DiskState
 from garage_lite.updates.program import START_AGAIN
 from tests.e2e.appliance import START_SECONDS_MAX
-from tests.e2e.browser import PASSWORD, opened
+from tests.e2e.browser import PASSWORD, in_french, opened
 from tests.e2e.client import Client
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.e2e.rescue import look
@@ -200,7 +200,8 @@ def test_every_state_fits_the_screen(browser: Browser, box: ConsoleAppliance, la
     with opened(browser) as (page, _):
         log_in(page, box)
         page.context.add_cookies([{"name": "gl_lang", "value": language, "url": box.url}])
-        for path, answer in answers.items():
+        for path, value in answers.items():
+            answer = in_french(value) if language == "fr" else value
             page.route(f"**/{path}", lambda route, _, answer=answer: route.fulfill(json=answer))
         page.goto(f"{box.url}/#/settings/disks")
         expect(

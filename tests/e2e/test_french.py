@@ -1,12 +1,13 @@
 """Tests formats, the server's errors and the layout of the French console."""
 
+import json
 import re
 
 import pytest
 from playwright.sync_api import expect
 
 from garage_lite.web.i18n import translate
-from tests.e2e.browser import picture
+from tests.e2e.browser import in_french, picture
 from tests.web.message_examples import EXAMPLES
 
 
@@ -24,12 +25,23 @@ def french_page(page, node):
 
 
 def test_messages_and_sizes_are_formatted(french_page):
-    script = """async (messages) => {
+    script = """async () => {
+      const { request } = await import("/static/api.js");
       const { bytes, serverText } = await import("/static/texts.js");
-      return [...messages.map(serverText), ...[0, 1, 2, 1500].map((size) => bytes(size))];
+      const { errors } = await request("/api/examples");
+      return [...errors.map(serverText), ...[0, 1, 2, 1500].map((size) => bytes(size))];
     }"""
-    found = [text.replace("\xa0", " ") for text in french_page.evaluate(script, list(EXAMPLES))]
+    examples = in_french({"errors": list(EXAMPLES)})
+    french_page.route("**/api/examples", lambda route: route.fulfill(json=examples))
+    found = [text.replace("\xa0", " ") for text in french_page.evaluate(script)]
     assert found == [*EXAMPLES.values(), "0 octet", "1 octet", "2 octets", "1,5 ko"]
+
+
+def test_a_name_that_equals_a_message_is_kept(french_page, node):
+    name = "The node is shutting down."
+    node.create_key(name)
+    french_page.goto(f"{node.url}/#/keys")
+    expect(french_page.get_by_role("link", name=name)).to_be_visible()
 
 
 def test_an_error_is_translated_by_its_code(french_page, watched):
@@ -43,8 +55,11 @@ def test_an_error_is_translated_by_its_code(french_page, watched):
 
 def test_the_end_of_a_retention_is_formatted(french_page):
     locked = "Access Denied because the version is protected by Object Lock in compliance mode"
-    script = 'async (text) => (await import("/static/texts.js")).serverText(text)'
-    found = french_page.evaluate(script, f"{locked} until 2031-06-15T12:00:00.000Z.")
+    error = in_french(
+        {"code": "AccessDenied", "message": f"{locked} until 2031-06-15T12:00:00.000Z."}
+    )
+    script = 'async (text) => (await import("/static/api.js")).responseError(403, text).text'
+    found = french_page.evaluate(script, json.dumps(error))
     assert re.search(r"en mode conformité jusqu.au 1[56] juin 2031", found), found
 
 
@@ -54,7 +69,7 @@ def test_a_failed_test_alert_is_translated(french_page, node):
     settings = {"webhook": {"host": "nas"}, "mail": None, "awaySeconds": 300}
     sent = [{"by": "webhook", "error": "nas does not respond."}]
     page.route("**/v2/GetAlertSettings", lambda route: route.fulfill(json=settings))
-    page.route("**/v2/SendTestAlert", lambda route: route.fulfill(json=sent))
+    page.route("**/v2/SendTestAlert", lambda route: route.fulfill(json=in_french(sent)))
     page.goto(f"{node.url}/#/settings/alerts")
     page.get_by_role("button", name=french("alerts.test")).click()
     expect(page.get_by_text("nas ne répond pas.")).to_be_visible()

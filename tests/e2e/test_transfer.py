@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.browser import NARROW, check_accessible, check_fits, picture
+from tests.e2e.browser import NARROW, check_accessible, check_fits, in_french, picture
 from tests.e2e.client import Client
 from tests.process import Key, NodeProcess
 
@@ -122,10 +122,10 @@ def test_progress_and_cancel_in_french(page, node):
 
     def cancel(route):
         job["state"] = "canceled" if route.request.post_data_json == {"id": "1"} else "failed"
-        route.fulfill(json=job)
+        route.fulfill(json=in_french(job))
 
-    page.route("**/v2/ListImports", lambda route: route.fulfill(json=[job]))
-    page.route("**/v2/GetImport?*", lambda route: route.fulfill(json=job))
+    page.route("**/v2/ListImports", lambda route: route.fulfill(json=in_french([job])))
+    page.route("**/v2/GetImport?*", lambda route: route.fulfill(json=in_french(job)))
     page.route("**/v2/CancelImport", cancel)
     page.context.add_cookies([{"name": "gl_lang", "value": "fr", "url": node.url}])
     page.set_viewport_size(NARROW)

@@ -87,3 +87,22 @@ def unpack_codes(fields: Mapping[str, Any]) -> dict[str, Any]:
         if isinstance(value, str) and isinstance(fields.get(_CODE_FIELD.format(name)), dict):
             found[name] = restored(value, found.pop(_CODE_FIELD.format(name)))
     return found
+
+
+def codes_in(document: object) -> dict[str, Any]:
+    """Return the `code_json` of every message in a JSON value, by its text."""
+    if isinstance(document, CodedText):
+        return {document: document.as_json()}
+    if isinstance(document, dict | list | tuple):
+        parts = document.values() if isinstance(document, dict) else document
+        return {text: code for each in parts for text, code in codes_in(each).items()}
+    return {}
+
+
+def with_codes(document: Any, codes: Mapping[str, object]) -> Any:
+    """Return a JSON value that was sent with its `codes_in`, with those codes on its messages."""
+    if isinstance(document, dict):
+        return {name: with_codes(each, codes) for name, each in document.items()}
+    if isinstance(document, list):
+        return [with_codes(each, codes) for each in document]
+    return restored(document, codes.get(document)) if isinstance(document, str) else document

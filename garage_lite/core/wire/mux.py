@@ -39,6 +39,8 @@ import msgpack
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer
+from garage_lite.core.text.coded import code_json, restored, shortened
+from garage_lite.core.text.released import received
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WireDamaged
 
 PROTOCOL: Final = b"garage-lite rpc 1"
@@ -128,7 +130,7 @@ class PeerFailed(NodeError):
     """The called side answered with an error: its `code` and HTTP-like `status` (0: none)."""
 
     def __init__(self, code: str, message: str, status: int = 0) -> None:
-        super().__init__(message)
+        super().__init__(received(message))
         self.code = code
         self.status = status
 
@@ -368,12 +370,14 @@ def unpack_payload(message: Buffer) -> Any:
 
 
 def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """Encode an error, truncated to fit in one chunk."""
-    return pack_payload([code[:64], message[:1000], status])
+    """Encode an error, truncated to fit in one chunk. Released nodes ignore the message's code."""
+    fields = [code[:64], message[:1000], status]
+    packed = pack_payload([*fields, code_json(shortened(message, 1000))])
+    return packed if len(packed) <= CHUNK_BYTES_MAX else pack_payload(fields)
 
 
 def unpack_error(payload: Buffer) -> PeerFailed:
     match unpack_payload(payload):
-        case [str() as code, str() as message, int() as status, *_]:
-            return PeerFailed(code, message, status)
+        case [str() as code, str() as message, int() as status, *more]:
+            return PeerFailed(code, restored(message, more and more[0]), status)
     raise WireDamaged

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
+from garage_lite.core.text.coded import shortened, with_codes
 from garage_lite.core.wire.mux import PeerFailed, missing_operation
 from garage_lite.web.admin.api import Request, Response, Signature
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -95,18 +96,22 @@ async def _call_remote(
     """Call another node and return its response, or why there is none. Raises NodeError."""
     if target not in context.up:
         return _Failure("The node is not connected.")
-    name, parameters = operation.name, {"node": "self", "body": body}
+    name = operation.name
+    payload = [name, {"node": "self", "body": body}, {"codes": True}]
     try:
-        reply = await context.cluster.call(target, JSON_API, [name, parameters], timeout=seconds)
+        reply = await context.cluster.call(target, JSON_API, payload, timeout=seconds)
     except PeerFailed as failure:
         if failure.code != "NoSuchEndpoint":
             raise
         # The node runs an older release, which callers must be able to tell from a failure.
         return _Failure(AdminError(failure.code, missing_operation(name)).line)
-    match reply.payload:
+    result = reply.payload
+    if isinstance(result, dict) and isinstance(codes := result.get("codes"), dict):
+        result = with_codes(result.get("result"), codes)
+    match result:
         case {"success": {**success}} if target.hex() in success:
-            response: Response = reply.payload["success"][target.hex()]
+            response: Response = result["success"][target.hex()]
             return response
         case {"error": {**error}} if target.hex() in error:
-            return _Failure(str(error[target.hex()])[:MESSAGE_CHARS_MAX])
+            return _Failure(shortened(str(error[target.hex()]), MESSAGE_CHARS_MAX))
     return _Failure("The node's answer can't be read.")

@@ -58,6 +58,8 @@ from garage_lite.web.i18n import request_language
 
 log = logging.getLogger(__name__)
 
+DOCUMENT: Final = web.ResponseKey("document", object)
+"""The value of a JSON response, in which messages still have their codes."""
 TRUSTED: Final[web.RequestKey[Callable[[str, Any], Awaitable[Any]]]] = web.RequestKey("trusted")
 """Set on a request that needs no token because the console has already authenticated it. The value
 runs the operation with this name and these parameters for the console's user."""
@@ -320,7 +322,9 @@ def _json(value: Any, status: int) -> web.Response:
     text = json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False)
     headers = {**COMMON_HEADERS, **_CORS}
     body, kind = text.encode(), "application/json"  # bytes: aiohttp adds a charset to text
-    return web.Response(status=status, body=body, content_type=kind, headers=headers)
+    response = web.Response(status=status, body=body, content_type=kind, headers=headers)
+    response[DOCUMENT] = value
+    return response
 
 
 def _query(request: web.BaseRequest) -> dict[str, str]:

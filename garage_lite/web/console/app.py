@@ -31,7 +31,7 @@ from garage_lite.web.admin import manual
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
 from garage_lite.web.admin.request_log import ACCOUNT, MAY_REPEAT, NOTE
-from garage_lite.web.admin.service import TRUSTED, requested_operation
+from garage_lite.web.admin.service import DOCUMENT, TRUSTED, requested_operation
 from garage_lite.web.console.auth.origin_check import OriginRejection, RequestOrigin
 from garage_lite.web.console.handlers import audit
 from garage_lite.web.console.handlers.credentials import (
@@ -54,6 +54,8 @@ from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import NOBODY
+from garage_lite.web.i18n import LANGUAGES
+from garage_lite.web.server_messages import messages_in, translations
 
 if TYPE_CHECKING:
     from garage_lite.web.console.routes import Routes
@@ -65,6 +67,8 @@ _ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
 _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""
+_LANGUAGE_HEADER: Final = "X-Garage-Lite-Language"
+"""The language of the page that asks. Without it, no response has translations."""
 _OFFLINE_HEADER: Final = "X-Garage-Lite-Offline"
 """Tells the pages `RequestContext.offline`, so that the banner comes with the first old data."""
 
@@ -101,6 +105,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
     is_reading = request.method in ("GET", "HEAD") or not ctx.is_audited
     request[MAY_REPEAT] = is_reading and not request.path.startswith("/api/objects/")
     if not response.prepared:
+        await _add_translations(response, request.headers.get(_LANGUAGE_HEADER, "en"))
         _finish(response, request)
         if ctx.offline is not None and ctx.session is not None:
             response.headers[_OFFLINE_HEADER] = json.dumps(ctx.offline)
@@ -253,6 +258,17 @@ def _json_error(error: AdminError, request: web.BaseRequest) -> web.Response:
     if isinstance(error, WrongMethod):
         response.headers["Allow"] = error.method
     return response
+
+
+async def _add_translations(response: web.StreamResponse, language: str) -> None:
+    """Wrap a JSON response together with the translations of its messages, if it has any."""
+    if language == "en" or language not in LANGUAGES or not isinstance(response, web.Response):
+        return
+    if messages := list(messages_in(document := response.get(DOCUMENT))):
+        found = await asyncio.to_thread(translations, language, messages)
+        if found:
+            wrapped = {"serverTranslations": found, "value": document}
+            response.body = json.dumps(wrapped, ensure_ascii=False).encode()
 
 
 def _finish(response: web.StreamResponse, request: web.BaseRequest) -> None:

@@ -31,6 +31,7 @@ from garage_lite.core.net.rpc.listener import Listener, OtherNetworks
 from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.transport import Link, Unreachable, connect
 from garage_lite.core.ports import Buffer, Entropy
+from garage_lite.core.text.coded import codes_in
 from garage_lite.core.tracing import current_span_context
 from garage_lite.core.wire.address import Address, Peer
 from garage_lite.core.wire.frames import WireDamaged
@@ -553,10 +554,17 @@ def _encode_error(error: Exception) -> bytes:
 def operations_handler(
     operations: Mapping[str, Callable[[Any], Awaitable[Any]]],
 ) -> Handler:
-    """Return a handler that dispatches [name, parameters] to the named Admin API operation."""
+    """Return a handler that dispatches [name, parameters] to the named Admin API operation.
+
+    A third element may ask for the codes of the result's messages. Releases up to 0.3.0 ignore it,
+    and return the bare result.
+    """
 
     async def handle(request: RpcRequest) -> Any:
         match request.payload:
+            case [str() as name, parameters, {"codes": True}] if name in operations:
+                result = await operations[name](parameters)
+                return {"result": result, "codes": codes_in(result)}
             case [str() as name, parameters, *_] if name in operations:
                 return await operations[name](parameters)
             case [str() as name, _, *_]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
-from garage_lite.core.text.coded import CodedText
+from garage_lite.core.text.coded import CodedText, coded, pack_codes
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.common import ErrorDescription
@@ -79,7 +79,7 @@ class AdminError(Exception):
     def as_json(self) -> ErrorDescription:
         shown: ErrorDescription = {"code": self.code, "message": self.message}
         if isinstance(self.message, CodedText):
-            shown |= {"messageCode": self.message.code, "values": dict(self.message.values)}
+            shown |= {"messageCode": self.message.code, "values": pack_codes(self.message.values)}
         if self.cause:
             shown["cause"] = self.cause
         return shown
@@ -87,7 +87,10 @@ class AdminError(Exception):
     @property
     def line(self) -> str:
         """The error on one line, as it appears in per-node responses."""
-        return f"{self.code} ({self.status}): {self.message}"
+        if not isinstance(self.message, CodedText):
+            return f"{self.code} ({self.status}): {self.message}"
+        error = f"{self.code} ({self.status})"
+        return coded("node.error", "{error}: {why}", error=error, why=self.message)
 
 
 class WrongMethod(AdminError):

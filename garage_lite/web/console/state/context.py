@@ -30,7 +30,7 @@ from garage_lite.privileged.protocol import Refused
 from garage_lite.web.admin.protocol.context import AdminContext, Services
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.operation import AdminOperation
-from garage_lite.web.admin.service import AdminEndpoint
+from garage_lite.web.admin.service import DOCUMENT, AdminEndpoint
 from garage_lite.web.console.auth.account import NodeAccount
 from garage_lite.web.console.auth.audit import AuditLog
 from garage_lite.web.console.auth.origin_check import OriginCheck
@@ -360,8 +360,7 @@ class Route:
 
 def as_json(value: Any, status: int = 200) -> web.Response:
     """Return a JSON response for an endpoint below /api/."""
-    return web.Response(
-        status=status,
-        text=json.dumps(value, ensure_ascii=False, allow_nan=False),
-        content_type="application/json",
-    )
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False)
+    response = web.Response(status=status, text=text, content_type="application/json")
+    response[DOCUMENT] = value
+    return response

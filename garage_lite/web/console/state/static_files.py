@@ -18,7 +18,6 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.web.i18n import LANGUAGES, texts
-from garage_lite.web.server_messages import catalog, coded_catalog
 
 DIRECTORY: Final = Path(__file__).parent.parent / "static"
 _TYPES: Final = {
@@ -149,9 +148,7 @@ def static_files() -> Mapping[str, StaticFile]:
         known = texts(language)
         deferred = {key: text for key, text in known.items() if key.startswith(DEFERRED_TEXTS)}
         first = {key: text for key, text in known.items() if key not in deferred}
-        server = {"patterns": list(catalog(language).items()), "codes": coded_catalog(language)}
-        parts = {"": first, "-panels": deferred, "-server": server}
-        for suffix, part in parts.items():
+        for suffix, part in {"": first, "-panels": deferred}.items():
             text = json.dumps(part, ensure_ascii=False, separators=(",", ":"))
             contents[f"texts/{language}{suffix}.json"] = text.encode()
     return {name: _file(name, content) for name, content in contents.items()}

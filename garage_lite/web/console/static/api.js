@@ -2,7 +2,7 @@
 //
 // Every request carries the session cookie. If the session has expired, the user is sent to the
 // login page and then back.
-import { hasText, loadServerTexts, serverText, t } from "./texts.js";
+import { addTranslations, currentLanguage, hasText, serverText, t } from "./texts.js";
 import { user } from "./user.js";
 import { useCallback, useEffect, useRef, useState } from "./view.js";
 
@@ -16,9 +16,9 @@ export class ApiError extends Error {
   }
 
   get text() {
-    if (this.coded?.messageCode) return serverText(this.message, this.coded);
     if (hasText(`error.${this.coded?.cause}`)) return t(`error.${this.coded.cause}`, { advice: serverText(this.coded.advice ?? "") });
-    if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: this.message.replace(/\.?$/, ".") });
+    if (this.coded?.messageCode) return serverText(this.message);
+    if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: serverText(this.message).replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
     return hasText(key) ? t(key) : serverText(this.message);
   }
@@ -27,6 +27,17 @@ export class ApiError extends Error {
 /** Return the message to show for any thrown value. */
 export const errorText = (error) => (error instanceof ApiError ? error.text : serverText(String(error?.message ?? error)));
 
+/** Return the headers of every request. With them, the server's messages come with translations. */
+export const consoleHeaders = () => ({ "X-Garage-Lite": "1", "X-Garage-Lite-Language": currentLanguage() });
+
+/** Parse a response. If it has translations, keep them and return the value that they came with. */
+function parse(text) {
+  const parsed = JSON.parse(text);
+  if (!parsed?.serverTranslations) return parsed;
+  addTranslations(parsed.serverTranslations);
+  return parsed.value;
+}
+
 /**
  * Send a request and return the parsed JSON response, or null if it is empty. With a `body`, the
  * default method is POST.
@@ -34,7 +45,7 @@ export const errorText = (error) => (error instanceof ApiError ? error.text : se
 export async function request(path, { method, query = {}, body, signal, password } = {}) {
   const known = Object.entries(query).filter(([, value]) => value !== undefined && value !== null);
   const address = known.length ? `${path}?${new URLSearchParams(known)}` : path;
-  const init = { method: method ?? (body === undefined ? "GET" : "POST"), signal, headers: { "X-Garage-Lite": "1" } };
+  const init = { method: method ?? (body === undefined ? "GET" : "POST"), signal, headers: consoleHeaders() };
   if (body !== undefined) {
     init.headers["Content-Type"] = "application/json";
     init.body = JSON.stringify(body);
@@ -49,8 +60,7 @@ export async function request(path, { method, query = {}, body, signal, password
   }
   noteOffline(response);
   const text = await response.text();
-  if (response.ok) return text ? JSON.parse(text) : null;
-  if (response.status !== 401) await loadServerTexts();
+  if (response.ok) return text ? parse(text) : null;
   throw responseError(response.status, text);
 }
 
@@ -67,7 +77,7 @@ export function responseError(status, text) {
   if (status === 401) goToLogin();
   let details = {};
   try {
-    details = JSON.parse(text) ?? {};
+    details = parse(text) ?? {};
   } catch {
     // The response came from a proxy, so only its status is usable.
   }
@@ -90,7 +100,6 @@ export async function onNode(node, operation, body, password) {
   const response = await request(`/v2/${operation}`, { query: { node }, body, password });
   const failed = Object.values(response.error ?? {});
   if (!failed.length) return Object.values(response.success)[0];
-  await loadServerTexts();
   throw new ApiError(502, "NodeFailed", failed[0]);
 }
 

@@ -38,23 +38,20 @@ let hasPanelTexts = false;
 /** Add the texts that only the panels other than the overview use. */
 export async function loadPanelTexts() {
   if (hasPanelTexts) return;
-  const [added] = await Promise.all([fetchTexts(`${language}-panels`), loadServerTexts()]);
-  Object.assign(texts, added);
+  Object.assign(texts, await fetchTexts(`${language}-panels`));
   hasPanelTexts = true;
 }
 
-let translateMessage = null;
-let codedTexts = {};
+const TRANSLATIONS_MAX = 5000;
+/** The server's messages in the user's language, by their English text. The newest come last. */
+const translations = new Map();
 
-/** Load the translations that `serverText` uses. If that fails, messages stay English for now. */
-export async function loadServerTexts() {
-  if (language === "en" || translateMessage) return;
-  try {
-    const [{ translator }, catalog] = await Promise.all([import("./server-messages.js"), fetchTexts(`${language}-server`)]);
-    translateMessage = translator(catalog.patterns);
-    codedTexts = catalog.codes;
-  } catch (error) {
-    console.warn(error);
+/** Keep the translations that came with a response. */
+export function addTranslations(added) {
+  for (const [english, translated] of Object.entries(added)) {
+    translations.delete(english);
+    translations.set(english, translated);
+    if (translations.size > TRANSLATIONS_MAX) translations.delete(translations.keys().next().value);
   }
 }
 
@@ -62,10 +59,10 @@ const QUOTES = { en: "“$1”", fr: "«\u00a0$1\u00a0»" };
 const END_TIME = /( until | jusqu’au )(\d{4}-\d\d-\d\dT[\d:.]+Z)/g;
 
 /**
- * Return a message of the server, such as an error, in the user's language and time zone. `coded`
- * holds its `messageCode` and `values`, if it has them.
+ * Return a message of the server, such as an error, in the user's language and time zone. It must
+ * be exactly as it was in the response, because the server has translated it (web/server_messages.py).
  */
-export const serverText = (message, coded) => (Object.hasOwn(codedTexts, coded?.messageCode) ? fill(codedTexts[coded.messageCode], coded.values) : translateMessage?.(message) ?? message)
+export const serverText = (message) => (translations.get(message) ?? message)
   .replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language])
   .replace(END_TIME, (whole, until, time) => (Number.isNaN(Date.parse(time)) ? whole : until + dateTime(time)));
 

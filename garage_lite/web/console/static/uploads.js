@@ -4,7 +4,7 @@
 // A file no larger than one part is sent in one request, and a larger file as a multipart upload.
 // To resume, the node is queried for the parts that it has. The upload id is kept in localStorage
 // under the file's name, size and modification time.
-import { ApiError, request, responseError } from "./api.js";
+import { ApiError, consoleHeaders, request, responseError } from "./api.js";
 import { useEffect, useState } from "./view.js";
 
 const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
@@ -238,7 +238,7 @@ async function put(item, path, body, sentByPart, part = 1) {
         notify();
       };
       sending.open("PUT", path);
-      sending.setRequestHeader("X-Garage-Lite", "1");
+      for (const header of Object.entries(consoleHeaders())) sending.setRequestHeader(...header);
       sending.upload.onprogress = (event) => moved(event.loaded);
       sending.onload = () => {
         if (sending.status < 300) {

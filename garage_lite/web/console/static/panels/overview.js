@@ -6,7 +6,7 @@ import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings }
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { bytes, expectedEnd, loadPanelTexts, loadServerTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
+import { bytes, expectedEnd, loadPanelTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.js";
 import { UnusedDisk } from "./settings/backup/unused-disk.js";
@@ -14,14 +14,12 @@ import { UnusedDisk } from "./settings/backup/unused-disk.js";
 const SPANS = ["hour", "day", "month"];
 
 const isAboutSystem = ({ kind }) => /^(kernel|restart|system)_/.test(kind);
-const hasReason = ({ detail }) => detail?.reason;
 
 async function fetchHealth() {
   const [health, status, current] = await Promise.all([
     read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("ListClusterTroubles"),
   ]);
   if (current.troubles.some(isAboutSystem)) await loadPanelTexts();
-  if (current.troubles.some(hasReason)) await loadServerTexts();
   // The event log remembers the start of a long absence across restarts.
   for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
     Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
@@ -32,7 +30,6 @@ async function fetchHealth() {
 async function fetchActivity() {
   const [workers, events] = await Promise.all([onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterEvents")]);
   if (events.some(isAboutSystem)) await loadPanelTexts();
-  if (workers.length || events.some(hasReason)) await loadServerTexts();
   return { workers, events };
 }
 

@@ -1,5 +1,5 @@
 // The banner of a box that has no quorum.
-import { request, responseError, useQuery } from "../api.js";
+import { consoleHeaders, request, responseError, useQuery } from "../api.js";
 import { to } from "../router.js";
 import { dateTime, t } from "../texts.js";
 import { html, useEffect } from "../view.js";
@@ -13,7 +13,7 @@ function explainDownload({ target }) {
   const link = target.closest("a[download][href*='/content?']");
   if (!link) return;
   withToast(async () => {
-    const response = await fetch(link.href);
+    const response = await fetch(link.href, { headers: consoleHeaders() });
     if (!response.ok) throw responseError(response.status, await response.text());
     await response.body.cancel();
   });

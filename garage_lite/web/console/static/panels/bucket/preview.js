@@ -1,7 +1,7 @@
 // The dialog for a file that is no photo or video: preview, download, share and delete. Content never
 // runs in the console: audio uses a media element, a PDF goes to the browser's own viewer, and
 // everything else is shown as text.
-import { responseError } from "../../api.js";
+import { consoleHeaders, responseError } from "../../api.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
@@ -92,7 +92,7 @@ function Text({ bucket, object }) {
   const isCut = object.size > TEXT_BYTES;
   useEffect(() => {
     const load = async () => {
-      const headers = { Range: `bytes=0-${TEXT_BYTES - 1}` };
+      const headers = { ...consoleHeaders(), Range: `bytes=0-${TEXT_BYTES - 1}` };
       const response = await fetch(contentOf(bucket, object.key, "text"), { headers });
       if (!response.ok) throw responseError(response.status, await response.text());
       setShown({ text: decodeText(new Uint8Array(await response.arrayBuffer()), isCut) });

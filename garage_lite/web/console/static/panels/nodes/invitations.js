@@ -8,7 +8,7 @@ import { Icon } from "../../parts/icon.js";
 import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice, Spinner } from "../../parts/status.js";
 import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
-import { dateTime, serverText, t } from "../../texts.js";
+import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Nearby, SecondNodeWarning } from "./nearby.js";
 
@@ -48,7 +48,7 @@ export function Invitations() {
 const portAsText = (values) => ({ ...values, port: String(values.port ?? "?") });
 
 const RouterPort = ({ port }) => html`
-  ${port.ipv4Error ? html`<${Notice} kind="warn">${t("network.no_ipv4", { reason: serverText(port.ipv4Error.message, port.ipv4Error) })}<//>`
+  ${port.ipv4Error ? html`<${Notice} kind="warn">${t("network.no_ipv4", { reason: port.ipv4Error.message })}<//>`
     : port.isPublic ? html`<p>${t("network.port_open", portAsText(port))}</p>`
     : html`<${Notice} kind="warn">${t("network.port_private", { ...portAsText(port), host: port.host ?? "?" })}<//>`}
   ${port.pinhole && html`<p>${t("network.pinhole", port)}</p>`}`;

@@ -12,13 +12,13 @@ import { html, useState } from "../../view.js";
 const isRunning = (report) => ["running", "waiting"].includes(report?.state);
 
 function progressOf(report) {
-  const { phase, bytesDone, bytesTotal, error, errorText } = report;
+  const { phase, bytesDone, bytesTotal, error } = report;
   const isHealing = phase === "healing";
   return {
     label: t(`replace.${phase}`),
     share: isHealing || !bytesTotal ? undefined : bytesDone / bytesTotal,
     text: !isHealing && t("replace.copied", { done: bytes(bytesDone), total: bytes(bytesTotal) }),
-    warning: error && serverText(error, errorText),
+    warning: error && serverText(error),
   };
 }
 
@@ -56,7 +56,7 @@ export function BoxJob({ job, isOffline, reload }) {
     <${Job}
       status=${progress ? progress.label : state === "canceled" && canceled}
       progress=${progress}
-      error=${job.failure && t("replace.failed", { path, why: serverText(job.failure, job.failure_code) })}
+      error=${job.failure && t("replace.failed", { path, why: job.failure })}
       cancel=${cancel}
       actions=${
         progress

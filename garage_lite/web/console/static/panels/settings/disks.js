@@ -5,7 +5,7 @@ import { Dialog } from "../../parts/dialog.js";
 import { useJobs } from "../../parts/job.js";
 import { ErrorNotice, Notice, ProgressBar, Spinner, Tag } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
-import { bytes, dateTime, loadServerTexts, serverText, t } from "../../texts.js";
+import { bytes, dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { BoxJob, NodeJob } from "./disk-job.js";
 
@@ -17,7 +17,6 @@ async function readDisks() {
   const [all, own] = await Promise.all([
     read("ListDisks", { node: "*" }),
     read("GetNodeInfo", { node: "self" }),
-    loadServerTexts(),
   ]);
   const [self] = Object.keys(own.success);
   const nodes = Object.entries(all.success).map(([id, node]) => ({

@@ -1,6 +1,6 @@
 // Updates the program: uploads a signed file for verification, then installs it after the user has
 // entered the password.
-import { ApiError, request, responseError, useQuery } from "../../api.js";
+import { ApiError, consoleHeaders, request, responseError, useQuery } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
@@ -49,7 +49,7 @@ export function Update() {
 }
 
 async function upload(file) {
-  const response = await fetch("/api/update", { method: "PUT", body: file, headers: { "X-Garage-Lite": "1" } });
+  const response = await fetch("/api/update", { method: "PUT", body: file, headers: consoleHeaders() });
   if (!response.ok) throw responseError(response.status, await response.text());
 }
 

@@ -5,7 +5,7 @@ import { FormDialog } from "../../parts/dialog.js";
 import { Job, useJobs } from "../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { reloadAfter, toast } from "../../parts/toasts.js";
-import { dateTime, duration, relative, sanitizeName, t } from "../../texts.js";
+import { dateTime, duration, relative, sanitizeName, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { MirrorDialog } from "./mirror-dialog.js";
 import { Findings, progressOf, Totals } from "./progress.js";
@@ -43,7 +43,7 @@ function Mirror({ mirror, reload, children }) {
     <div><p><strong>${lastGoodAt ? t("transfer.last_good", { when: relative(-mirror.lagSeconds) }) : t("transfer.never")}</strong></p>
       <p class="soft small-text">${t("transfer.every", { interval: duration(mirror.intervalSeconds) })} · ${t(mirror.delete ? "transfer.deletes" : "transfer.keeps")}</p></div>
     <${Job} progress=${progress && progressOf(progress)} nextRun=${nextRunAt && t("transfer.next_run", { when: dateTime(nextRunAt) })}
-      error=${lastRun?.error && t("transfer.run_failed", { when: dateTime(lastRun.endedAt), why: sanitizeName(lastRun.error) })} />
+      error=${lastRun?.error && t("transfer.run_failed", { when: dateTime(lastRun.endedAt), why: sanitizeName(serverText(lastRun.error)) })} />
     ${lastRun && html`<details><summary>${t("transfer.last_run")}</summary><div class="stack"><${Totals} counts=${lastRun.counts} />
       ${lastRun.counts.deleted > 0 && html`<p>${t("transfer.deleted", { n: lastRun.counts.deleted })}</p>`}
       <${Findings} title=${t("transfer.notes")} findings=${lastRun.notes} />

@@ -1,5 +1,5 @@
 // Makes thumbnails for stored files and gives them to the node, which keeps them with the files.
-import { ApiError, responseError } from "../../../api.js";
+import { ApiError, consoleHeaders, responseError } from "../../../api.js";
 import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
 import { imageThumbnail, videoThumbnail } from "../../../photos/make.js";
 import { photoOf, thumbnailOf } from "./content.js";
@@ -82,7 +82,8 @@ export const costOf = (entry) =>
   mediaKind(entry) === "video" ? Math.min(entry.size, VIDEO_BYTES) : entry.size;
 
 async function download(url, size, signal) {
-  const response = await fetch(url, { signal, priority: "low" }).catch((error) => {
+  const headers = consoleHeaders();
+  const response = await fetch(url, { headers, signal, priority: "low" }).catch((error) => {
     throw signal?.aborted ? error : new ApiError(0, "Unreachable", error.message);
   });
   if (response.ok && !(response.headers.get("Content-Length") > size)) return response.blob();
