@@ -16,6 +16,7 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.interfaces import machine_hosts
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.released import SETUP_CODE
 from garage_lite.web.console.state.context import Console
 
 log = logging.getLogger(__name__)
@@ -35,7 +36,7 @@ def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
         "\n"
         "  Open one of these addresses on a computer or phone on the same network:\n"
         f"{addresses}\n"
-        f"  Setup code: {code}\n"
+        f"  {SETUP_CODE}{code}\n"
         "\n"
     )
 
@@ -60,7 +61,7 @@ async def publishing_setup_notice(
         if text == before:
             return text
         if text:
-            log.warning("This box's console has no password yet. Setup code: %s", code)
+            log.warning("This box's console has no password yet. %s%s", SETUP_CODE, code)
         for path in paths:
             directory, _, name = path.rpartition("/")
             try:

@@ -326,9 +326,8 @@ class Recovering(Unavailable):
     """This node is still checking or recovering its metadata with its peers."""
 
 
-STORAGE_LIMIT_REACHED = "storage limit reached: node"
-"""In the message of a DiskFull, this is all that tells another node of a limit, so it never
-changes."""
+STORAGE_LIMIT_REACHED = "disk.storage_limit"
+"""The code of the message of a DiskFull that the node's limit has caused."""
 
 
 class DiskFull(Unavailable):

@@ -1,15 +1,26 @@
 """Tests messages that are translated by their code."""
 
 import ast
+import json
 import re
+from hashlib import blake2b
 from pathlib import Path
 
 import garage_lite
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.text.coded import coded
+from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.events import HealthEvent, Transition, read_events
+from garage_lite.core.text.coded import coded, with_code
+from garage_lite.web.admin.handlers.event_messages import message_of
 from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.i18n import translate
-from garage_lite.web.server_messages import coded_catalog, translate_message
+from garage_lite.web.server_messages import (
+    catalog,
+    coded_catalog,
+    messages_in,
+    translate_message,
+    translations,
+)
 
 REWORDED = coded("request.too_long", "Any wording, with {bytes}.", bytes="{x} $& \\1")
 
@@ -59,3 +70,35 @@ def test_an_error_of_the_core_keeps_its_code_in_the_admin_api():
         "values": {"bytes": "{x} $& \\1"},
     }
     assert as_admin_error(InvalidArgument("Plain.")).as_json().keys() == {"code", "message"}
+
+
+def test_other_values_of_another_release_leave_the_text_as_it_is():
+    assert translate_message("fr", with_code("A cause.", "request.too_long", size=1)) == "A cause."
+
+
+def test_a_stored_event_is_translated_by_its_code_in_an_alert():
+    about = HealthCondition(ConditionKind.BACKUP_FAILED, "ab", {"reason": REWORDED})
+    stored = json.dumps([HealthEvent(1, Transition.BEGUN, about).pack()])
+    (event,) = read_events(json.loads(stored))
+    assert "La requête dépasse" in message_of(event, "fr", "").text
+
+
+def test_a_response_has_translations_for_its_messages_and_not_for_its_names():
+    known, name = "The node is shutting down.", "The node is not running yet."
+    response = {
+        "buckets": [{"name": name, "problems": [{"key": name, "message": known}]}],
+        "error": {"ab" * 32: f"ServiceUnavailable (503): {known}"},
+        "anyField": [REWORDED],
+        "workers": [{"name": "Block scrub worker", "queueLength": None, "progress": "3 %"}],
+    }
+    assert translations("fr", messages_in(response)).keys() == {
+        *(known, f"ServiceUnavailable (503): {known}", REWORDED, "Block scrub worker")
+    }
+
+
+def test_the_catalog_of_wordings_gets_no_new_entry():
+    """Give a new or reworded message a code. See "Adding an error" in recipes.md."""
+    # The file has a short hash of each older message, and never grows.
+    allowed = (Path(__file__).parent / "wordings.txt").read_text().split()
+    digests = {blake2b(each.encode(), digest_size=3).hexdigest(): each for each in catalog("fr")}
+    assert [digests[each] for each in digests.keys() - allowed] == []

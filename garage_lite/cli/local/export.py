@@ -30,6 +30,7 @@ from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import code_of
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
 from garage_lite.services.export.folder import MANIFEST, open_folder
@@ -97,13 +98,13 @@ class _Output:
     def record(self, record: Record) -> None:
         status = record.get("status")
         is_problem = record["type"] == "damage" or (
-            status == "failed" and record["reason"] != NOT_SENT
+            status == "failed" and code_of(record["reason"]) != NOT_SENT
         )
         if is_problem and len(self.problems) < _FAILED_SHOWN_MAX:
             self.problems.append(record)
         if record["type"] == "damage":
             self.line(f"Damage: {record['reason']}")
-        elif status == "failed" and record["reason"] == NOT_SENT:
+        elif status == "failed" and code_of(record["reason"]) == NOT_SENT:
             self.not_sent += 1
         elif status == "failed":
             self.failed_in_backup += self.is_backup

@@ -35,6 +35,10 @@ class UnknownOperation(CommandFailed):
     """The node does not have the operation."""
 
 
+class UnknownFields(CommandFailed):
+    """The node does not know a field of the request."""
+
+
 class Api:
     """A client that calls Admin API operations on one node by name."""
 
@@ -65,6 +69,7 @@ class Api:
         Raises CommandFailed with the error's code and message, preceded by the operation's name if
         `named`. Unless `verbatim`, an unknown operation or field is blamed on the node's version.
         """
+        from garage_lite.core.text.coded import code_of
         from garage_lite.core.wire.mux import PeerFailed, missing_operation
 
         try:
@@ -74,11 +79,12 @@ class Api:
         except PeerFailed as error:
             is_missing = error.code == "NoSuchEndpoint" and not verbatim
             message = missing_operation(operation) if is_missing else error.message
-            if "has unknown fields" in message and not verbatim:
+            kind = UnknownOperation if is_missing else CommandFailed
+            if code_of(message) == "request.unknown_fields" and not verbatim:
+                kind = UnknownFields
                 message += ". The node is older than this command: update it and restart it."
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""
-            kind = UnknownOperation if is_missing else CommandFailed
             raise kind(f"{prefix}{shown}: {message}") from error
 
     async def list_all(self, operation: Operation[Any, list[Row]]) -> list[Row]:

@@ -19,7 +19,11 @@ _BEGINNINGS: Final = {
     "recovery.out_of_date": "its metadata is new or out of date",
     "metadata.read_only": "the node started with its metadata on a read-only file system",
 }
-_PARTS: Final = {"backup.needs_force": " --force"}
+_PARTS: Final = {
+    "backup.needs_force": " --force",
+    "disk.storage_limit": "storage limit reached: node",
+    "request.unknown_fields": " has unknown fields: ",
+}
 _BACKUP_PROBLEMS: Final = {
     "encrypted objects need it": "backup.key_unreadable",
     "The node has a loss that is not accepted yet": "backup.own_loss",
@@ -27,6 +31,13 @@ _BACKUP_PROBLEMS: Final = {
     "Too few nodes were reachable": "backup.too_few_nodes",
     "no reachable node": "backup.blocks_unreachable",
 }
+_PASSING_DNS_ERRORS: Final = (
+    "HTTP status",
+    "The provider refuses the user name or the password.",
+    "The provider does not accept updates from this program.",
+)
+SETUP_CODE: Final = "Setup code: "
+"""Precedes the setup code in the log. A report leaves the code out, also in a release's lines."""
 
 
 def received(text: str, code: object = None) -> str:
@@ -55,5 +66,15 @@ def recognizable(text: str) -> str:
 
     This is for a format that has no room for a code, because released readers reject more fields.
     """
-    start = _BEGINNINGS.get(code_of(text) or "", "")
-    return text if text.startswith(start) else f"{start} ({text})"
+    code = code_of(text) or ""
+    words = _BEGINNINGS.get(code) or _PARTS.get(code)
+    return text if not words or code_of(received("".join(text))) == code else f"{words} ({text})"
+
+
+def may_have_passed(dns_error: str) -> bool:
+    """Return whether a stop of dynamic DNS that version 0.2.0 stored may have had a passing cause.
+
+    It stopped after most HTTP statuses, reported 401 and 403 as a bad login, and sent OVH a request
+    that is answered with `badsys`.
+    """
+    return any(part in dns_error for part in _PASSING_DNS_ERRORS)

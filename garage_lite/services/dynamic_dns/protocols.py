@@ -125,15 +125,6 @@ def _is_prose(body: str) -> bool:
     return line.startswith(("good ", "abuse ")) and not re.search(r"\w[.:]+\w", line)
 
 
-def may_have_passed(error: str) -> bool:
-    """Return whether a stop that version 0.2.0 stored with this error may have had a passing cause.
-
-    It stopped after most HTTP statuses, reported 401 and 403 as a bad login, and sent OVH a request
-    that is answered with `badsys`.
-    """
-    return "HTTP status" in error or error in (_BAD_LOGIN, _BLOCKED_CLIENT)
-
-
 def public_ipv4_in(text: str) -> str | None:
     """Return the first public IPv4 address in an answer. One after a slash is a link or a version
     number, as on a captive portal's page."""

@@ -12,12 +12,12 @@ from typing import Final
 from garage_lite.core.backoff import backoff
 from garage_lite.core.records import stored
 from garage_lite.core.schedule import SET_BACK_MS
+from garage_lite.core.text.released import may_have_passed
 from garage_lite.services.dynamic_dns.protocols import (
     PublicAddresses,
     Retry,
     UpdateFailed,
     is_dynu,
-    may_have_passed,
 )
 from garage_lite.services.dynamic_dns.settings import DUCKDNS, DnsSettings
 

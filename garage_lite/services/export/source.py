@@ -15,13 +15,15 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import object_name_of, timestamp_of
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.text.coded import with_code
 
 LOOKAHEAD_MAX: Final = 1000
 """Maximum number of entries searched for a key that makes an earlier key a directory."""
 PREFETCH_OBJECTS: Final = 1024
 PREFETCH_BYTES: Final = 4 * MIB
 """A batch for `Prefetch` ends at either of these."""
-NOT_SENT: Final = "the first backup had not sent it yet"
+NOT_SENT: Final = "export.not_sent"
+"""The code of the message of `NotSent`."""
 
 
 class ExportFailed(Exception):
@@ -36,7 +38,7 @@ class NotSent(Unreadable):
     """An unfinished first backup lists the object, but does not have all of its data."""
 
     def __init__(self) -> None:
-        super().__init__(NOT_SENT)
+        super().__init__(with_code("the first backup had not sent it yet", NOT_SENT))
 
 
 @dataclass

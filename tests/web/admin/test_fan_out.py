@@ -12,10 +12,13 @@ from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
-from garage_lite.core.wire.mux import PeerFailed
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.mux import PeerFailed, pack_payload, unpack_payload
 from garage_lite.web.admin.handlers.node import SNAPSHOT_SECONDS
 from garage_lite.web.admin.operations import bound_operations, call
+from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import PEER_SECONDS
+from garage_lite.web.server_messages import messages_in, translations
 from tests.core.cluster.direct_peers import PeerRegistry
 from tests.core.layout.build import GB, node
 from tests.core.net.unchecked_cluster import unchecked_cluster
@@ -63,7 +66,7 @@ async def test_all_answer_but_the_dead(lone: Lone) -> None:
         "error": {DEAD.hex(): "The node is not connected."},
     }
     body = {"node": "self", "body": {"variable": "scrub-tranquility"}}
-    assert trio.asked == [["GetWorkerVariable", body]]
+    assert trio.asked == [["GetWorkerVariable", body, {"codes": True}]]
 
 
 async def test_one_is_meant_by_its_beginning(lone: Lone) -> None:
@@ -80,6 +83,25 @@ async def test_what_another_says_is_wrong_is_told_once(lone: Lone) -> None:
     trio.answer = {"success": {}, "error": {PEER.hex(): said}}
     found = await trio.do("GetWorkerVariable", PEER.hex(), {"variable": "x"})
     assert found == {"success": {}, "error": {PEER.hex(): said}}
+
+
+async def test_the_messages_of_another_node_keep_their_codes(lone: Lone) -> None:
+    message = coded("request.too_long", "Any wording", bytes=70_000)
+
+    async def list_workers(parameters: Any) -> Any:
+        return {"success": {PEER.hex(): [{"undone": message}]}, "error": {}}
+
+    async def refuse(parameters: Any) -> Any:
+        return {"success": {}, "error": {PEER.hex(): bad_request(message).line}}
+
+    trio, french = await trio_with(lone), "La requête dépasse 70\u202f000 octets"
+    for run, expected in ((list_workers, french), (refuse, f"InvalidRequest (400): {french}")):
+        request = SimpleNamespace(payload=["ListWorkers", {}, {"codes": True}])
+        trio.answer = unpack_payload(
+            pack_payload(await operations_handler({"ListWorkers": run})(request))
+        )
+        found = await trio.do("ListWorkers", PEER.hex())
+        assert list(translations("fr", messages_in(found)).values()) == [expected]
 
 
 async def test_an_operation_that_another_node_lacks(lone: Lone) -> None:

@@ -51,6 +51,7 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import newest_row
+from garage_lite.core.text.released import recognizable
 
 _MALFORMED: Final = "a peer sent a malformed block message"
 _OF_ONE_ITEM: Final = (BlockCorrupt, DamagedRow, DiskFull)
@@ -106,7 +107,7 @@ class SharedService:
             await self._service.keep_together(puts, verify=verify)
         except NodeError as error:
             if len(puts) == 1 or not isinstance(error, _OF_ONE_ITEM):
-                return [(type(error).__name__, error.message)] * len(puts)
+                return [(type(error).__name__, recognizable(error.message))] * len(puts)
         else:
             return [None] * len(puts)
         return [(await self._keep([put], verify))[0] for put in puts]

@@ -30,6 +30,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.limits import BLOCK_BYTES, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.coded import code_of, with_code
 
 NO_ROOM_FOR_METADATA: Final = "disk full: there is no room for metadata"
 BATCH_ROOM_FACTOR: Final = 16
@@ -163,10 +164,11 @@ class StorageSpace:
 
     @property
     def limit_reached(self) -> str:
-        return (
-            f"{STORAGE_LIMIT_REACHED} {self._name} may store at most {_size(self.limit or 0)}"
+        text = (
+            f"storage limit reached: node {self._name} may store at most {_size(self.limit or 0)}"
             " (see `garage-lite node limit`)"
         )
+        return with_code(text, STORAGE_LIMIT_REACHED)
 
     def limit_error(self) -> DiskFull:
         """Record that the limit refused a write, and return the error for the client."""
@@ -180,7 +182,8 @@ class StorageSpace:
         more = advice(
             freeing=self.is_freeing, old_nodes=self.has_old_peers(), has_loss=self.has_loss()
         )
-        return DiskFull(f"{cause}. {more}")
+        text, is_limit = f"{cause}. {more}", code_of(cause) == STORAGE_LIMIT_REACHED
+        return DiskFull(with_code(text, STORAGE_LIMIT_REACHED) if is_limit else text)
 
     @property
     def needs_compaction(self) -> bool:

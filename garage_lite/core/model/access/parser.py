@@ -23,6 +23,7 @@ from garage_lite.core.model.access.conditions import (
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.variables import NO_VARIABLES, Variables, substituted
 from garage_lite.core.model.access.wildcard import Patterns
+from garage_lite.core.text.coded import shortened, with_code
 from garage_lite.core.text.documents import json_problem, repair_json
 from garage_lite.core.text.normalize import TextError, decode_text
 
@@ -103,7 +104,9 @@ def parse_statements(text: str, compile_one: Callable[[dict[str, Any]], T]) -> l
             _check_fields(members, _FIELDS, "A statement")
             statements.append(compile_one(members))
         except MalformedPolicy as error:
-            raise MalformedPolicy(f"{error.message[:300]} (statement {number})") from None
+            why = shortened(error.message, 300)
+            text = with_code(f"{why} (statement {number})", "policy.statement", why=why)
+            raise MalformedPolicy(text) from None
     return statements
 
 

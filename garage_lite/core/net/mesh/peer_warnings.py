@@ -11,7 +11,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.net.rpc.transport import Link
+from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.ports import Clock
 from garage_lite.core.wire.mux import PeerFailed
 
@@ -47,8 +47,6 @@ REFUSED_MS: Final = 60_000
 DUPLICATE_ID_SECONDS: Final = 600
 """A process with a duplicate node id keeps trying to connect. After this long without an attempt,
 it is considered gone."""
-_PERSISTENT_REASONS: Final = ("refused this connection", "another version")
-"""Parts of the messages of connection errors that do not resolve by themselves."""
 
 
 class PeerWarnings:
@@ -108,7 +106,7 @@ class PeerWarnings:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
             self._refused_by[node] = self._clock.monotonic_ms() + 1000 * DUPLICATE_ID_SECONDS
         line = f"Can't connect to node {node.hex()[:16]}: {error}"
-        if code is not None or any(reason in line for reason in _PERSISTENT_REASONS):
+        if code is not None or (isinstance(error, Unreachable) and error.is_persistent):
             self.log_once(line, code if code == SAME_IDENTITY else None)
         else:
             log.debug("%s", line)

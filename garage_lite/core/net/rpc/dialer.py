@@ -53,6 +53,7 @@ async def dial_first(addresses: Sequence[Address], dial: Dial) -> tuple[Address,
     Raises Unreachable with the reason for each address.
     """
     failures: list[str] = []
+    is_persistent = False
     waiting = list(addresses)
     running: dict[asyncio.Task[Link], Address] = {}
     try:
@@ -73,9 +74,12 @@ async def dial_first(addresses: Sequence[Address], dial: Dial) -> tuple[Address,
                 if not isinstance(failure, Unreachable):
                     raise failure
                 failures.append(failure.message)
+                is_persistent |= failure.is_persistent
     finally:
         await _cancel_dials(list(running))
-    raise Unreachable("; ".join(failures) or "no address is known")
+    error = Unreachable("; ".join(failures) or "no address is known")
+    error.is_persistent = is_persistent
+    raise error
 
 
 async def _cancel_dials(tasks: Sequence[asyncio.Task[Link]]) -> None:

@@ -88,13 +88,20 @@ def cipher_in_threads(on: bool) -> None:
 class Unreachable(NodeError):
     """The node can't be reached."""
 
+    is_persistent = False
+    """Whether a cause is one that does not resolve by itself."""
+
 
 class HandshakeRefused(Unreachable):
     """The server at that address is a different node, or has a different rpc_secret."""
 
+    is_persistent = True
+
 
 class OtherVersion(Unreachable):
     """The node there speaks another version of the protocol."""
+
+    is_persistent = True
 
 
 class LinkUser(Protocol):

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.parser import parse_policy, policy_text, unique_members
+from garage_lite.core.text.coded import value_of
 
 
 class UsablePolicy(NamedTuple):
@@ -86,7 +87,7 @@ def _refusal(
     try:
         (statement,) = parse_policy(text, bucket_names).statements
     except MalformedPolicy as error:
-        return error.message.removesuffix(" (statement 1)")
+        return value_of(error.message, "why") or error.message
     for key_id in sorted(statement.key_ids):
         if not has_key(key_id):
             return f"It names the user {key_id[:100]!a}, and no access key here has that id"

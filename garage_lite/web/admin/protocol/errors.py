@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
-from garage_lite.core.text.coded import CodedText, coded, pack_codes
+from garage_lite.core.text.coded import CodedText, code_of, coded, pack_codes
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.common import ErrorDescription
@@ -118,7 +118,7 @@ def cause_of(error: core.GarageLiteError) -> str | None:
         return "nodes_offline"
     if isinstance(error, core.AccountQuotaExceeded):
         return "account_quota"
-    return "storage_limit" if core.STORAGE_LIMIT_REACHED in error.message else None
+    return "storage_limit" if code_of(error.message) == core.STORAGE_LIMIT_REACHED else None
 
 
 def as_admin_error(error: core.GarageLiteError | AdminError) -> AdminError:

@@ -25,6 +25,7 @@ from typing import (
     is_typeddict,
 )
 
+from garage_lite.core.text.coded import with_code
 from garage_lite.web.admin.api.common import NOT_NEGATIVE, UNCHECKED
 from garage_lite.web.admin.protocol.errors import Malformed
 
@@ -136,7 +137,8 @@ def _object(
         meant = len(unknown) == 1 and _intended(unknown[0], known, given)
         hint = f" (did you mean `{meant}`?)" if meant else ""
         names = ", ".join(unknown[:UNKNOWN_FIELDS_MAX])
-        raise Malformed(f"{what} has unknown fields: {names}{hint}")
+        text = f"{what} has unknown fields: {names}{hint}"
+        raise Malformed(with_code(text, "request.unknown_fields"))
     return checked
 
 

@@ -16,6 +16,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.rpc.peers import NotConnected
+from garage_lite.core.text.coded import with_code
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.console.objects.request import object_handler
@@ -48,7 +49,7 @@ def test_an_account_s_quota_is_told_from_a_bucket_s():
 async def test_the_routes_for_files_name_the_same_causes():
     offline = QuorumNotReached()
     offline.has_offline_nodes = True
-    limit = DiskFull(f"{STORAGE_LIMIT_REACHED} a may store at most 1 GB")
+    limit = DiskFull(with_code("Any words", STORAGE_LIMIT_REACHED))
     for error, cause in ((offline, "nodes_offline"), (limit, "storage_limit"), (DiskFull(), None)):
         ctx = MagicMock()
         response = await object_handler(AsyncMock(side_effect=error, __name__="put"))(ctx)
