@@ -21,6 +21,7 @@ from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition, read_events
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import shortened
 from garage_lite.services.alerts.dispatcher import SAVE_SECONDS, Dispatcher
 from garage_lite.services.alerts.state_files import StateFile
 from garage_lite.services.alerts.threads import OnDemandThread, wait_for_runs
@@ -119,7 +120,7 @@ class ApplianceAlerts:
                 self._end(self._outage)
         elif (kind := seen.outage()) is not None:
             is_failure = kind is ConditionKind.START_FAILED
-            detail = {"reason": reason[:_REASON_CHARACTERS_MAX]} if is_failure else {}
+            detail = {"reason": shortened(reason, _REASON_CHARACTERS_MAX)} if is_failure else {}
             self._outage = self._event(Transition.BEGUN, kind, detail)
             self._is_silent = self.dispatcher.has_announced_metadata_fault(SAME_OUTAGE_MS)
             self.dispatcher.add(announce=[] if self._is_silent else [self._outage], record=[])

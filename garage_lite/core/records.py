@@ -31,7 +31,7 @@ from types import NoneType, UnionType
 from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.text.coded import CodedText, restored
+from garage_lite.core.text.coded import codes_in, with_codes
 
 R = TypeVar("R")
 
@@ -115,26 +115,6 @@ def loads(content: bytes | str) -> Any:
         return with_codes(dict(pairs), pairs[0][1]) if has_codes else dict(pairs)
 
     return json.loads(content, object_pairs_hook=members)
-
-
-def codes_in(value: Any) -> dict[str, Any]:
-    """Return the code and the values of each `CodedText` in a document, by its English text."""
-    if isinstance(value, CodedText):
-        return {value: value.as_json()}
-    if not isinstance(value, dict | list | tuple):
-        return {}
-    parts = value.values() if isinstance(value, dict) else value
-    return {text: code for part in parts for text, code in codes_in(part).items()}
-
-
-def with_codes(value: Any, codes: Any) -> Any:
-    """Return a document whose texts have the result of `codes_in` again, unless that is damaged."""
-    if isinstance(value, dict):
-        return {key: with_codes(each, codes) for key, each in value.items()}
-    if isinstance(value, list):
-        return [with_codes(each, codes) for each in value]
-    is_text = isinstance(value, str) and isinstance(codes, dict)
-    return restored(value, codes.get(value)) if is_text else value
 
 
 def _is_record(hint: Any) -> bool:

@@ -16,8 +16,7 @@ from __future__ import annotations
 
 import json
 import re
-import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 from pathlib import Path
@@ -29,8 +28,6 @@ DIRECTORY: Final = Path(__file__).parent / "locales" / "server"
 CHARACTERS_MAX: Final = 1500
 CLAUSES_MAX: Final = 50
 """Longer messages are not translated by wording, which bounds the time that matching takes."""
-RESPONSE_SECONDS: Final = 2.0
-"""Time for the messages of one response. The rest stay English until it is requested again."""
 
 _MESSAGE_FIELD: Final = re.compile(
     r"(advice|errors?|failing|failure|lastRestartAttempt|message|problems?|progress|reason|refusal"
@@ -102,12 +99,15 @@ def messages_in(document: object, *, is_message: bool = False) -> Iterator[str]:
             yield from messages_in(each, is_message=is_field)
 
 
-def translations(language: str, messages: Iterable[str]) -> dict[str, str]:
-    """Return the translations that differ from the English, by the English text."""
-    found, deadline = {}, time.monotonic() + RESPONSE_SECONDS
+def translations(
+    language: str, messages: Iterable[str], is_late: Callable[[], bool] = bool
+) -> dict[str, str]:
+    """Return the translations that differ from the English, by the English text. Once `is_late`,
+    the remaining messages without a code are left out."""
+    found = {}
     # The same text may be there with and without its code, and the last translation counts.
     for message in sorted(messages, key=lambda each: isinstance(each, CodedText)):
-        if isinstance(message, CodedText) or time.monotonic() < deadline:
+        if isinstance(message, CodedText) or not is_late():
             found[message] = translate_message(language, message)
     return {english: text for english, text in found.items() if text != english}
 

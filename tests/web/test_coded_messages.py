@@ -15,6 +15,7 @@ from garage_lite.web.admin.handlers.event_messages import message_of
 from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.i18n import translate
 from garage_lite.web.server_messages import (
+    CLAUSES_MAX,
     catalog,
     coded_catalog,
     messages_in,
@@ -94,6 +95,12 @@ def test_a_response_has_translations_for_its_messages_and_not_for_its_names():
     assert translations("fr", messages_in(response)).keys() == {
         *(known, f"ServiceUnavailable (503): {known}", REWORDED, "Block scrub worker")
     }
+
+
+def test_matching_is_bounded():
+    known = "The node is shutting down. "
+    assert translations("fr", [known * (CLAUSES_MAX + 1)]) == {}
+    assert translations("fr", [known, REWORDED], is_late=lambda: True).keys() == {REWORDED}
 
 
 def test_the_catalog_of_wordings_gets_no_new_entry():

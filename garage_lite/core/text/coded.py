@@ -99,10 +99,12 @@ def codes_in(document: object) -> dict[str, Any]:
     return {}
 
 
-def with_codes(document: Any, codes: Mapping[str, object]) -> Any:
-    """Return a JSON value that was sent with its `codes_in`, with those codes on its messages."""
+def with_codes(document: Any, codes: object) -> Any:
+    """Return a JSON value whose messages have its `codes_in` again, unless those are damaged."""
     if isinstance(document, dict):
         return {name: with_codes(each, codes) for name, each in document.items()}
     if isinstance(document, list):
         return [with_codes(each, codes) for each in document]
-    return restored(document, codes.get(document)) if isinstance(document, str) else document
+    if isinstance(document, str) and isinstance(codes, dict):
+        return restored(document, codes.get(document))
+    return document

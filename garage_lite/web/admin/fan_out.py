@@ -106,8 +106,8 @@ async def _call_remote(
         # The node runs an older release, which callers must be able to tell from a failure.
         return _Failure(AdminError(failure.code, missing_operation(name)).line)
     result = reply.payload
-    if isinstance(result, dict) and isinstance(codes := result.get("codes"), dict):
-        result = with_codes(result.get("result"), codes)
+    if isinstance(result, dict) and "result" in result:
+        result = with_codes(result["result"], result.get("codes"))
     match result:
         case {"success": {**success}} if target.hex() in success:
             response: Response = result["success"][target.hex()]

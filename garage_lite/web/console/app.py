@@ -69,6 +69,8 @@ _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 to ASCII."""
 _LANGUAGE_HEADER: Final = "X-Garage-Lite-Language"
 """The language of the page that asks. Without it, no response has translations."""
+_TRANSLATION_US: Final = 2_000_000
+"""Time for the messages of one response. The rest stay English until it is requested again."""
 _OFFLINE_HEADER: Final = "X-Garage-Lite-Offline"
 """Tells the pages `RequestContext.offline`, so that the banner comes with the first old data."""
 
@@ -105,7 +107,7 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
     is_reading = request.method in ("GET", "HEAD") or not ctx.is_audited
     request[MAY_REPEAT] = is_reading and not request.path.startswith("/api/objects/")
     if not response.prepared:
-        await _add_translations(response, request.headers.get(_LANGUAGE_HEADER, "en"))
+        await _add_translations(response, ctx)
         _finish(response, request)
         if ctx.offline is not None and ctx.session is not None:
             response.headers[_OFFLINE_HEADER] = json.dumps(ctx.offline)
@@ -260,12 +262,17 @@ def _json_error(error: AdminError, request: web.BaseRequest) -> web.Response:
     return response
 
 
-async def _add_translations(response: web.StreamResponse, language: str) -> None:
+async def _add_translations(response: web.StreamResponse, ctx: RequestContext) -> None:
     """Wrap a JSON response together with the translations of its messages, if it has any."""
+    language, now_us = (
+        ctx.request.headers.get(_LANGUAGE_HEADER, "en"),
+        ctx.console.clock.monotonic_us,
+    )
     if language == "en" or language not in LANGUAGES or not isinstance(response, web.Response):
         return
     if messages := list(messages_in(document := response.get(DOCUMENT))):
-        found = await asyncio.to_thread(translations, language, messages)
+        end_us = now_us() + _TRANSLATION_US
+        found = await asyncio.to_thread(translations, language, messages, lambda: now_us() > end_us)
         if found:
             wrapped = {"serverTranslations": found, "value": document}
             response.body = json.dumps(wrapped, ensure_ascii=False).encode()

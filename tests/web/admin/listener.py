@@ -40,7 +40,7 @@ class Port:
         """Send a request that fails, and return the error's (status, code, message)."""
         status, text, headers = await self.ask(method, path, body, **more)
         told = json.loads(text)
-        assert set(told) == {"code", "message", "region", "path"}
+        assert set(told) - {"messageCode", "values"} == {"code", "message", "region", "path"}
         assert headers["Content-Type"].startswith("application/json")
         assert told["path"] == path.partition("?")[0] and told["region"] == "garage"
         return status, told["code"], told["message"]

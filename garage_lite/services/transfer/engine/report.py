@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.records import stored
+from garage_lite.core.text.coded import shortened
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import TransferCounts
@@ -133,7 +134,8 @@ class Report:
 
 def _text(text: str) -> str:
     """Shorten a source's text, and replace what is not Unicode."""
-    return text[:_TEXT_CHARS_MAX].encode(errors="replace").decode()
+    short = shortened(text, _TEXT_CHARS_MAX)
+    return short if short.isprintable() else short.encode(errors="replace").decode()
 
 
 class Estimate:

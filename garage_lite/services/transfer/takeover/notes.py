@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from garage_lite.core.text.coded import shortened
 from garage_lite.core.text.plurals import format_count
 
 NOTES_MAX: Final = 30
@@ -39,7 +40,7 @@ class Notes:
         self._taken: dict[str, int] = {}
 
     def add(self, kind: Kind, message: str) -> None:
-        note = Note(kind.value, message[:_TEXT_CHARS_MAX])
+        note = Note(kind.value, shortened(message, _TEXT_CHARS_MAX))
         if note in self._notes:
             return
         if len(self._notes) < NOTES_MAX or kind is Kind.PUBLIC:

@@ -8,7 +8,8 @@ from enum import StrEnum
 from typing import Final
 
 from garage_lite.core.codec import decode, encode
-from garage_lite.core.records import codes_in, pack, unpack, with_codes
+from garage_lite.core.records import pack, unpack
+from garage_lite.core.text.coded import codes_in, with_codes
 from garage_lite.core.workers.runtime.job import JobState
 
 LOST_FILES_MAX: Final = 100
