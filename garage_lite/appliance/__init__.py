@@ -12,6 +12,7 @@ uses `join` and `restore`.
     offline_jobs      repairs the node's files before the node starts
     disk_job          replaces or removes a disk, step by step
     disk_plan         what that involves, and how garage.toml changes
+    disk_checks       what is checked before it begins
     metadata_copy     copies the metadata to another disk, also from a failing one
     remounts          has a file system that failed checked and mounted again
     check_limit       how often that is done

@@ -75,28 +75,32 @@ def probe_location(files: Files, path: str, entropy: Entropy, clock: Clock) -> D
     place = describe_location(files, path)
     if place.problem:
         return place
-    probe_path = f"{path}/{_PROBE_NAME}"
-    content = entropy.token(_PROBE_BYTES)
     try:
         make_directory_durably(files, path)
-        if files.exists(probe_path):
-            files.remove(probe_path)
-        file = files.open(probe_path, OpenMode.CREATE)
-        try:
-            speed = _measure_write_speed(file, content, clock)
-            same = file.read_at(0, _PROBE_BYTES) == content
-        finally:
-            file.close()
-            files.remove(probe_path)
+        speed = write_and_read(files, path, entropy.token(_PROBE_BYTES), clock)
     except PermissionError:
         return replace(place, problem="permission")
     except OSError:
         return replace(place, problem="readonly")
-    return replace(place, speed=speed) if same else replace(place, problem="broken")
+    return replace(place, problem="broken") if speed is None else replace(place, speed=speed)
+
+
+def write_and_read(files: Files, path: str, content: bytes, clock: Clock) -> int | None:
+    """Return a directory's write speed, or None if it returns other bytes. Raises OSError."""
+    probe_path = f"{path}/{_PROBE_NAME}"
+    if files.exists(probe_path):
+        files.remove(probe_path)
+    file = files.open(probe_path, OpenMode.CREATE)
+    try:
+        speed = _measure_write_speed(file, content, clock)
+        return speed if file.read_at(0, len(content)) == content else None
+    finally:
+        file.close()
+        files.remove(probe_path)
 
 
 def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
-    """Write and sync up to 64 MiB and return the speed in bytes per second. Raises OSError."""
+    """Write and sync the content repeatedly, and return the bytes per second. Raises OSError."""
     begun = clock.monotonic_us()
     for number in range(_PROBE_WRITES):
         file.write_at(number * len(content), [content])

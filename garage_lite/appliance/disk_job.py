@@ -1,6 +1,9 @@
-"""Replaces or removes a disk of an appliance, from the owner's request to the released mount.
+"""Replaces or removes a disk, from the owner's request to the released mount.
 
-    <directory>/disk-job.json        the latest job, saved before each step
+An appliance runs `DiskJobRunner` for its console and for the command. For any other node, the
+command runs it (cli/remote/disk_replace.py).
+
+    <directory>/disk-job.json        an appliance's latest job, saved before each step
     <directory>/disk-request.json    a request of the command line, until the appliance takes it
 
 | step    | what happens                                                                      |
@@ -18,26 +21,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import logging
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.data_locations import METADATA
-from garage_lite.appliance.settings import SettingsFile
-from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.appliance.disk_checks import check_plan, unwritable
+from garage_lite.core.disk.fs.atomic import make_directory_durably, replace_whole
+from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.losses import record_loss
-from garage_lite.core.disk.moved_metadata import (
-    MOVED_NAME,
-    mark_moved,
-    moved_to,
-    refuse_moved_metadata,
-)
+from garage_lite.core.disk.moved_metadata import MOVED_NAME, mark_moved, moved_to
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.executor import ThreadPool
-from garage_lite.core.health.disks import STALL_SECONDS
+from garage_lite.core.health.disks import STALL_SECONDS, UNAVAILABLE
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background, wait_for_event
@@ -49,11 +50,16 @@ from garage_lite.privileged.protocol import Refused
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.web.admin.api import NodeCall, Response, ops
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, Rollback
+from garage_lite.web.console.state.disk_job import (
+    LOSS_NOTE_NAME,
+    DiskJob,
+    DiskPlan,
+    DiskStep,
+    Rollback,
+)
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.disks import DiskJob as Report
-    from garage_lite.web.admin.api.disks import LocalRemoveDiskRequest
 
 log = logging.getLogger(__name__)
 
@@ -65,12 +71,11 @@ MOUNT_POLLS: Final = 300
 """How long the job waits for its disks, which are checked and mounted after a power cut."""
 _UNMARKED_MAX: Final = 16
 _NAMED_MAX: Final = 100
-_UNAVAILABLE: Final = "disk.job.unavailable"
 _ERRORS: Final = (GarageLiteError, AdminError, OSError)
 
 
 class NodeControl(Protocol):
-    """What the job needs from the appliance."""
+    """What the job needs from the appliance, or from the command in its place."""
 
     async def resume(self) -> None: ...
 
@@ -89,18 +94,32 @@ class NodeControl(Protocol):
         ...
 
 
+class ConfigFile(Protocol):
+    """The node's garage.toml."""
+
+    path: str
+
+    def read(self) -> str: ...
+
+    async def apply(self, changes: Callable[[str], list[disk_plan.Change]]) -> None:
+        """Make the changes that a blocking function returns for the file's text."""
+        ...
+
+
 class _Canceled(Exception):
     """The owner has canceled the job, or the process is stopping."""
 
 
 class DiskJobRunner:
-    """The appliance's `DiskJobs`."""
+    """Implements `DiskJobs`. Only an appliance stores its job."""
 
-    def __init__(self, host: Host, settings: SettingsFile, node: NodeControl) -> None:
+    def __init__(
+        self, host: Host, settings: ConfigFile, node: NodeControl, *, is_appliance: bool = True
+    ) -> None:
         self.job: DiskJob | None = None
         self.is_repairing: Callable[[], bool] = bool
         self._host, self._settings, self._node = host, settings, node
-        self._directory = parent_of(settings.path)
+        self._directory, self._is_appliance = parent_of(settings.path), is_appliance
         self._files = JobFiles(host.files, self._directory)
         self._changed, self._lock, self._is_stopping = asyncio.Event(), asyncio.Lock(), False
         self._is_going_back = False
@@ -129,34 +148,88 @@ class DiskJobRunner:
             self._is_stopping = True
 
     async def describe(self, old: str) -> DiskPlan:
-        text, source = await asyncio.to_thread(self._settings.read), self._settings.path
-        work = partial(disk_plan.describe_disk, self._host, text, source, old)
-        return await _within_deadline(work, old or disk_plan.directories(text)[0])
+        return await self._planned(disk_plan.describe_disk, old)
 
-    async def plan(self, old: str, new: str = "") -> DiskPlan:
+    async def plan(self, old: str, new: str = "", *, keep_metadata: bool = False) -> DiskPlan:
+        plan_disk = partial(disk_plan.plan_disk, new=new, keep_metadata=keep_metadata)
+        return await self._planned(plan_disk, old)
+
+    async def _planned(self, make: Callable[[Host, str, str, str], DiskPlan], old: str) -> DiskPlan:
+        text = await asyncio.to_thread(self._settings.read)
+        work = partial(make, self._host, text, self._settings.path, old)
+        plan = await _within_deadline(work, old or disk_plan.directories(text)[0])
+        return replace(plan, is_missing=plan.is_missing or await self._is_away(plan.data))
+
+    async def check_old_disk(self, plan: DiskPlan, *, is_gone: bool) -> None:
+        """The part of `check` that needs no new disk, so that none is formatted in vain."""
+        if self.job is not None and self.job.is_running:
+            raise _busy()
+        if plan.is_missing and not is_gone:
+            text = "The disk of {path} can't be read. Connect it, or confirm that it is gone."
+            raise DataDirError(coded("disk.job.unavailable", text, path=plan.data))
+        if is_gone and plan.data and not plan.is_missing:
+            reports = await self._node_reports()  # The node judges a disk that it is emptying.
+            report = last_report(reports or [], plan.data)
+            if reports is not None and (not report or report["state"] in ("canceled", "failed")):
+                text = "The disk of {path} is not gone. Remove it normally, which copies its data."
+                raise DataDirError(coded("disk.job.not_gone", text, path=plan.data))
+
+    async def check(self, plan: DiskPlan, *, is_gone: bool, force: bool) -> None:
+        """Refuse a job that must not begin. Checks of the disks belong in `check_plan`."""
+        await self.check_old_disk(plan, is_gone=is_gone)
         host, text = self._host, await asyncio.to_thread(self._settings.read)
+        work = partial(check_plan, host, text, plan, force=force, is_appliance=self._is_appliance)
+        await _within_deadline(work, plan.target or plan.new_metadata)
 
-        def work() -> DiskPlan:
-            plan = disk_plan.plan_disk(host, text, self._settings.path, old, new)
-            check_plan(host, text, plan)
-            return plan
+    async def new_job(self, plan: DiskPlan, is_gone: bool, accepts_loss: bool) -> DiskJob:
+        """Return a job at the first step that is left, whose new directories exist."""
+        host, text = self._host, await asyncio.to_thread(self._settings.read)
+        job = DiskJob(plan, DiskStep.EMPTY, is_gone=is_gone, accepts_loss=accepts_loss)
+        if await asyncio.to_thread(disk_plan.changes_to_begin, host, text, plan):
+            job.step, create = DiskStep.PREPARE, disk_plan.create_directories
+            await _within_deadline(
+                partial(create, host, text, plan), plan.target or plan.new_metadata
+            )
+        return job
 
-        return await _within_deadline(work, old or disk_plan.directories(text)[0])
+    async def _node_reports(self) -> list[Report] | None:
+        """Return the node's own jobs, or None while it does not run."""
+        answer = await self._node.call_node(ops.GetDiskJobs())
+        return None if answer is None else answer["jobs"]
+
+    async def _is_away(self, data: str) -> bool:
+        """Return whether the node runs, and finds a data directory missing or not responding."""
+        answer = await self._node.call_node(ops.ListDisks())
+        states = {each["path"]: each["state"] for each in answer["disks"]} if answer else {}
+        return any(states.get(data) == each.value for each in UNAVAILABLE)
+
+    async def create_folder(self, path: str) -> None:
+        await self.mark_old_metadata(path)
+        try:
+            if not await _in_thread(partial(self._host.files.exists, path)):
+                await _in_thread(partial(make_directory_durably, self._host.files, path))
+        except OSError as error:
+            raise unwritable(path, error) from error
 
     async def request(
-        self, plan: DiskPlan, *, is_gone: bool = False, accepts_loss: bool = False, id: str = ""
+        self,
+        plan: DiskPlan,
+        *,
+        is_gone: bool = False,
+        accepts_loss: bool = False,
+        force: bool = False,
+    ) -> DiskJob:
+        await self.check(plan, is_gone=is_gone, force=force)
+        return await self._begin(plan, is_gone, accepts_loss)
+
+    async def _begin(
+        self, plan: DiskPlan, is_gone: bool, accepts_loss: bool, id: str = ""
     ) -> DiskJob:
         async with self._lock:
             if (self.job is not None and self.job.is_running) or self.is_repairing():
                 raise _busy()
-            text = await asyncio.to_thread(self._settings.read)
-            if plan.target:  # After a restart, it shows that the new disk is mounted.
-                create = partial(make_directory_durably, self._host.files, plan.target)
-                await _within_deadline(create, plan.target)
-            changes = await asyncio.to_thread(disk_plan.changes_to_begin, self._host, text, plan)
-            job = DiskJob(plan, DiskStep.PREPARE if changes else DiskStep.EMPTY, id=id)
-            job.is_gone, job.unmarked = is_gone, self._unmarked(plan)
-            job.accepts_loss = accepts_loss
+            job = await self.new_job(plan, is_gone, accepts_loss)
+            job.id, job.unmarked = id, self._unmarked(plan)
             if (
                 (last := self.job)
                 and last.rollback
@@ -190,7 +263,7 @@ class DiskJobRunner:
                 raise Conflict(coded("replace.no_rollback", "There is no old disk to go back to."))
             self._is_going_back = True
             try:
-                is_down = await self._node.call_node(ops.GetDiskJobs()) is None
+                is_down = await self._node_reports() is None
                 if not (is_down and await self._node.stop_for_job()):
                     raise Conflict(
                         coded(
@@ -218,7 +291,7 @@ class DiskJobRunner:
 
         job.unmarked.pop(old, None)
         await _within_deadline(unmark, old)
-        await self._settings.change(lambda text: disk_plan.with_changes(text, rollback.settings))
+        await self._settings.apply(lambda _: rollback.settings)
         job.rollback, job.has_gone_back, job.unmarked[new] = None, True, old
         await self._save(job)
         log.warning("The node has gone back to the metadata in %s", old)
@@ -265,7 +338,7 @@ class DiskJobRunner:
                     await self._files.remove(REQUEST_NAME)
 
     async def _take_request(self) -> None:
-        """The command has made the plan, and finds its `id` in the job if that has begun."""
+        """The command has checked the plan, and finds its `id` in the job if that has begun."""
         asked = await self._files.read(REQUEST_NAME)
         if asked.get("go_back") and (last := self.job) is not None:
             try:
@@ -278,12 +351,8 @@ class DiskJobRunner:
         elif self.job is None or self.job.id != asked["id"]:
             plan = DiskPlan(**asked["plan"])
             try:
-                await self.request(
-                    plan,
-                    is_gone=asked["is_gone"],
-                    accepts_loss=asked.get("accepts_loss", False),
-                    id=asked["id"],
-                )
+                accepts_loss = asked.get("accepts_loss", False)
+                await self._begin(plan, asked["is_gone"], accepts_loss, asked["id"])
             except _ERRORS as error:
                 if self.job is not None and self.job.is_running:
                     raise
@@ -295,16 +364,18 @@ class DiskJobRunner:
     async def _work(self) -> None:
         while True:
             if self.job is not None and self.job.is_running:
-                await self._run(self.job)
+                await self.run(self.job)
             else:
                 await self._changed.wait()
                 self._changed.clear()
 
-    async def _run(self, job: DiskJob) -> None:
+    async def run(self, job: DiskJob) -> None:
+        """Take the steps that are left, and record in the job how it has ended."""
         state = JobState.FAILED
         try:
             if job.step is DiskStep.PREPARE:
-                await self._prepare(job)
+                with explaining():
+                    await self._prepare(job)
                 await self._advance(job, DiskStep.EMPTY)
                 await self._node.resume()
             if job.step is DiskStep.EMPTY:
@@ -317,7 +388,8 @@ class DiskJobRunner:
         except Exception as error:
             job.failure = _text(error)
             is_bug = not isinstance(error, _ERRORS)
-            log.error("%s stays in use: %s", job.plan.disk, job.failure, exc_info=is_bug)
+            if is_bug or self._is_appliance:  # The command prints the failure.
+                log.error("%s stays in use: %s", job.plan.disk, job.failure, exc_info=is_bug)
         was_stopped, job.state = job.step is DiskStep.PREPARE, state
         await self._save(job)
         if was_stopped:
@@ -330,12 +402,13 @@ class DiskJobRunner:
     async def _save(self, job: DiskJob) -> None:
         """A step that is not saved is repeated after a restart."""
         try:
-            await self._files.save(JOB_NAME, job.pack())
+            if self._is_appliance:
+                await self._files.save(JOB_NAME, job.pack())
         except OSError as error:
             log.error("%s.json can't be saved: %s", JOB_NAME, error)
 
     async def _pause(self) -> None:
-        await wait_for_event(self._changed, POLL_SECONDS)
+        await wait_for_event(self._changed, POLL_SECONDS / (1 if self._is_appliance else 4))
         self._changed.clear()
 
     def _check_canceled(self, job: DiskJob) -> None:
@@ -350,9 +423,15 @@ class DiskJobRunner:
         while self.is_repairing():
             await self._pause()
         host, plan, text = self._host, job.plan, await asyncio.to_thread(self._settings.read)
-        if not await _in_thread(partial(disk_plan.changes_to_begin, host, text, plan)):
+        changes = partial(disk_plan.changes_to_begin, host, plan=plan)
+        if not await _in_thread(partial(changes, text)):
             return
-        data = [each.path for each in disk_plan.directories(text)[1]]
+        if not self._is_appliance and await _in_thread(partial(disk_plan.is_copied, host, plan)):
+            # The owner may have started the node on that copy, so it must not be made again.
+            await _in_thread(partial(disk_plan.offer_target, host, text, plan))
+            return await self._settings.apply(changes)
+        metadata, listed = disk_plan.directories(text)
+        data = [each.path for each in listed]
         copy = MetadataCopy(host, plan, data, accepts_loss=job.accepts_loss)
 
         def report(percent: int) -> None:
@@ -363,10 +442,10 @@ class DiskJobRunner:
             with copy.lock():
                 job.unreadable = copy.run(report)[:_NAMED_MAX]
                 job.lost = copy.lost[:_NAMED_MAX]
-                return copy.commit()
-
-        def edit(text: str) -> str:
-            return disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
+                if copy.lost and not self._is_appliance:  # The command stores no job.
+                    note = json.dumps({"data": plan.data, "lost": copy.lost}).encode()
+                    replace_whole(host.files, plan.new_metadata or metadata, LOSS_NOTE_NAME, note)
+                return copy.commit(host.user_for(None, [metadata]))
 
         try:
             await self._wait_for_disks(job)
@@ -377,10 +456,9 @@ class DiskJobRunner:
                 job.rollback = Rollback(plan.metadata, plan.new_metadata, before)
             await self._save(job)
             await _in_thread(partial(disk_plan.offer_target, host, text, plan))
-            await self._settings.change(edit)
+            await self._settings.apply(changes)
         except Exception:
-            now = await asyncio.to_thread(self._settings.read)
-            if not await _in_thread(partial(disk_plan.changes_to_begin, host, now, plan)):
+            if not await _in_thread(lambda: changes(self._settings.read())):
                 return  # The new file is in place, although its directory could not be synced.
             job.unmarked.pop(plan.metadata, None)
             job.unreadable, job.lost, job.rollback = [], [], None
@@ -405,24 +483,24 @@ class DiskJobRunner:
     async def _empty(self, job: DiskJob) -> None:
         """Follow the node's own job, which continues by itself after a restart."""
         while job.is_running:  # `go_back` ends it.
-            answer = await self._node.call_node(ops.GetDiskJobs())
-            if answer is None:
+            if (reports := await self._node_reports()) is None:
                 if not job.is_emptying:  # Otherwise the node must cancel its own job first.
                     self._check_canceled(job)
-            elif not job.plan.data or await self._follow_node(job, answer["jobs"]):
+            elif not job.plan.data or await self._follow_node(job, reports):
                 return
             await self._pause()
         raise _Canceled
 
     async def _follow_node(self, job: DiskJob, reports: list[Report]) -> bool:
         """Start or cancel the node's job as necessary. Return whether it has finished."""
-        report = next((each for each in reversed(reports) if each["path"] == job.plan.data), None)
+        report = last_report(reports, job.plan.data)
         if report is None or not job.is_emptying:  # A report may be that of an earlier job.
             self._check_canceled(job)
-            job.is_emptying = await self._start_emptying(job)
-            if job.is_emptying:
-                await self._save(job)
-            return False
+            report = await self._start_emptying(job, report)
+            job.is_emptying = report is not None
+            if report is None:
+                return False
+            await self._save(job)
         job.report = report
         if report["state"] == JobState.FAILED:
             raise DataDirError(report["error"] or "")
@@ -436,27 +514,33 @@ class DiskJobRunner:
                 job.is_canceled = False
         return report["state"] == JobState.FINISHED
 
-    async def _start_emptying(self, job: DiskJob) -> bool:
-        """Return False while the old disk is out of reach, unless the owner has given it up."""
-        body: LocalRemoveDiskRequest = {"disk": job.plan.data, "target": job.plan.target or None}
+    async def _start_emptying(self, job: DiskJob, last: Report | None) -> Report | None:
+        """Return None while the old disk is out of reach, unless the owner has given it up.
+
+        A disk that has returned since then is copied after all.
+        """
+        data, is_begun = job.plan.data, last is not None and last["ended"] is None
+        is_gone = job.is_gone and (is_begun or await self._is_away(data))
+        call = ops.RemoveDisk({"disk": data, "target": job.plan.target or None, "gone": is_gone})
         job.awaited = ""
         try:
-            return await self._node.call_node(ops.RemoveDisk(body)) is not None
-        except (GarageLiteError, AdminError) as error:
-            if getattr(error.message, "code", None) != _UNAVAILABLE:
+            return await self._node.call_node(call)
+        except (GarageLiteError, AdminError):
+            if is_gone or not await self._is_away(data):
                 raise
-        if job.is_gone:
-            return await self._node.call_node(ops.RemoveDisk({**body, "gone": True})) is not None
-        job.awaited = job.plan.data
-        return False
+        job.awaited = data
+        return None
 
     async def _release(self, job: DiskJob) -> None:
-        host, plan = self._host, job.plan
-        await self._settings.change(
-            lambda text: disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
-        )
+        plan = job.plan
+        await self._settings.apply(partial(disk_plan.changes_to_end, self._host, plan=plan))
         await self._mark(plan.metadata)
-        while job.is_running and await self._node.call_node(ops.GetDiskJobs()) is None:
+        if job.report is not None:
+            look = partial(disk_plan.holds_config, self._host, self._settings.path, plan.data)
+            with contextlib.suppress(DataDirError):  # The old disk may hang.
+                if await _within_deadline(look, plan.data):
+                    job.report["stillUsed"].append({"role": "config", "path": self._settings.path})
+        while self._is_appliance and job.is_running and await self._node_reports() is None:
             await self._pause()  # The node knows the backups.
         if not job.is_running:
             raise _Canceled
@@ -469,12 +553,9 @@ class DiskJobRunner:
         log.info("The node no longer uses %s", plan.disk)
 
 
-def check_plan(host: Host, text: str, plan: DiskPlan) -> None:
-    """Raise GarageLiteError if an appliance can't follow a plan. This blocks."""
-    if disk_plan.is_copied(host, plan):  # garage.toml was changed back by hand
-        refuse_moved_metadata(host.files, plan.metadata)
-    text = disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
-    disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
+def last_report(reports: list[Report], data: str) -> Report | None:
+    """Return the node's latest job for a data directory."""
+    return next((each for each in reversed(reports) if each["path"] == data), None)
 
 
 def _record_older_metadata(host: Host, rollback: Rollback) -> None:
@@ -520,6 +601,7 @@ async def _in_thread(work: Callable[[], T]) -> T:
 async def _within_deadline(work: Callable[[], T], path: str) -> T:
     try:
         async with asyncio.timeout(STALL_SECONDS):
-            return await _in_thread(work)
+            with explaining():
+                return await _in_thread(work)
     except TimeoutError:
         raise disk_plan.no_answer(path) from None

@@ -1,7 +1,7 @@
 """Works out what replacing or removing a disk involves, and how garage.toml changes.
 
 The functions that take a `Host` block. They read no file on the old disk, and change only the
-marker of a new target.
+new directories and their marker.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from garage_lite.config.schema import ROOT_KEYS, parse_section
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.disk.block.directories import is_unused, offer_directory, read_marker
+from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.moved_metadata import UNFINISHED_NAME, moved_to, refuse_moved_metadata
@@ -34,7 +35,6 @@ Change = tuple[str, str, Value]
 
 _PATH_SETTING: Final = re.compile(r".*_file|metadata_snapshots_dir|(tls|ca|client)_(cert.*|key)")
 _DATA_MOUNT: Final = re.compile(r".*/disk-[0-9a-f]{8}(?=/)")
-"""Where the privileged service mounts a data disk."""
 
 
 def directories(text: str) -> tuple[str, list[DataDirectory]]:
@@ -73,17 +73,18 @@ def describe_disk(
                 path=metadata,
             )
         )
-    named = () if keep_metadata else _path_settings(read_settings(text))
+    others = {
+        path: f"{section}.{name}".lstrip(".")
+        for section, name, path in _path_settings(read_settings(text))
+        if is_on_disk(path) and not is_within(path, metadata)
+    }
+    keeps_files = is_on_disk(source) or (keep_metadata and bool(has_metadata or others))
     return DiskPlan(
         disk=disk if is_whole else data or metadata,
         data=data,
         metadata=metadata if moves else "",
-        others={
-            path: f"{section}.{name}".lstrip(".")
-            for section, name, path in named
-            if is_on_disk(path) and not is_within(path, metadata)
-        },
-        is_whole_disk=is_whole and not (keep_metadata or is_on_disk(source)),
+        others={} if keep_metadata else others,
+        is_whole_disk=is_whole and not keeps_files,
         is_missing=bool(data) and not host.files.exists(f"{data}/{MARKER_NAME}"),
     )
 
@@ -179,17 +180,30 @@ def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bo
     On a file system that stays in use, that is the folder which the wizard would have made.
     """
     real = host.resolve(directory)
-    managed = _DATA_MOUNT.match(real)
-    mount = managed[0] if managed else host.mount_point(real)
+    mount = managed_mount(real) or host.mount_point(real)
     for folder in (mount, parent_of(real)):
         if folder != "/" and not any(is_within(host.resolve(path), folder) for path in staying):
             return folder, folder == mount
     return real, False
 
 
+def managed_mount(path: str) -> str:
+    """Return the mount point if the privileged service has mounted the disk of a path, or ""."""
+    return found[0] if (found := _DATA_MOUNT.match(path)) else ""
+
+
 def same_device(host: Host, first: str, second: str) -> bool:
     one, other = (host.files.device(nearest_existing(host.files, p)) for p in (first, second))
     return one == other
+
+
+def holds_config(host: Host, source: str, directory: str) -> bool:
+    """Return whether garage.toml is on the disk of a directory, other than the system disk."""
+    with suppress(OSError):  # The old disk may be dead.
+        mount = host.mount_point(source)
+        is_below = mount != "/" and is_within(host.resolve(directory), mount)
+        return is_below and same_device(host, source, directory)
+    return False
 
 
 def _free_bytes(host: Host, path: str) -> int:
@@ -246,6 +260,11 @@ def no_room(path: str, needed: int, free: int) -> DataDirError:
     )
 
 
+def faulty(path: str) -> DataDirError:
+    text = "{path} differs from what was written: its disk is faulty."
+    return DataDirError(coded("replace.faulty", text, path=path))
+
+
 def no_answer(path: str) -> DataDirError:
     return DataDirError(
         coded(
@@ -290,6 +309,16 @@ def changes_to_undo(host: Host, text: str, plan: DiskPlan) -> list[Change]:
     settings = read_settings(text)
     names = {change[:2] for change in changes_to_begin(host, text, plan)} | {("", "data_dir")}
     return [(s, name, (settings[s] if s else settings)[name]) for s, name in sorted(names)]
+
+
+def create_directories(host: Host, text: str, plan: DiskPlan) -> None:
+    """Create the new directories for the node's user, who may not be allowed to. After a restart,
+    they show that the new disk is mounted."""
+    user = host.user_for(None, [directories(text)[0]])
+    for path in filter(None, (plan.target, plan.new_metadata)):
+        make_directory_durably(host.files, path)
+        if user is not None:
+            host.give(path, user, recursive=False)
 
 
 def offer_target(host: Host, text: str, plan: DiskPlan) -> None:

@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Final, NamedTuple
 
 from garage_lite.appliance.card_copy import COPY_NAME
-from garage_lite.appliance.disk_plan import no_answer, no_room
+from garage_lite.appliance.disk_plan import faulty, no_answer, no_room
 from garage_lite.config.secret_files import RPC_SECRET_BYTES
 from garage_lite.core.block.markers import (
     MARKER_NAME,
@@ -57,7 +57,7 @@ from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import coded
 from garage_lite.node import METALOG
-from garage_lite.services.backup.host import Host, nearest_existing, parent_of
+from garage_lite.services.backup.host import Host, User, nearest_existing, parent_of
 from garage_lite.system import pause
 from garage_lite.web.console.state.disk_job import LOSS_NOTE_NAME, DiskPlan
 
@@ -152,9 +152,14 @@ class MetadataCopy:
             files.sync_directory(folder)
         return list(self._holes)
 
-    def commit(self) -> bool:
-        """Make the copy usable. Return whether the original could be marked as out of date."""
+    def commit(self, user: User | None = None) -> bool:
+        """Make the copy usable, as that of `user`. Return whether the original could be marked as
+        out of date."""
         files, plan, is_marked = self._files, self._plan, True
+        for path in filter(None, [plan.new_metadata, *plan.others.values()]):
+            if user is not None and files.exists(path):
+                self._host.give(path, user, recursive=True)
+                files.sync_file_system(path)
         if not plan.metadata:
             return True
         try:
@@ -162,6 +167,9 @@ class MetadataCopy:
         except OSError as error:
             log.warning("%s can't be marked as out of date: %s", plan.metadata, error)
             is_marked = False
+        if user is not None:
+            with suppress(OSError):  # Its existence is what counts.
+                self._host.give(f"{plan.metadata}/{MOVED_NAME}", user, recursive=False)
         if files.exists(mark := f"{plan.new_metadata}/{UNFINISHED_NAME}"):
             files.remove(mark)
             files.sync_directory(plan.new_metadata)
@@ -247,13 +255,7 @@ class MetadataCopy:
         copy.write_at(offset, [content])
         copy.sync()
         if self._read(entry.target, offset, len(content), is_fresh=True) != content:
-            raise DataDirError(
-                coded(
-                    "replace.faulty",
-                    "{path} differs from what was written: its disk is faulty.",
-                    path=entry.target,
-                )
-            )
+            raise faulty(entry.target)
         return True
 
     def _copy_again(

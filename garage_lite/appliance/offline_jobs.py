@@ -108,7 +108,7 @@ class JobRunner:
         begun = self._disk_jobs.job
         try:
             if begun is None or begun.plan.target != f"{target}/{DATA}":
-                await self._disk_jobs.request(await self._disk_jobs.plan("", target))
+                await self._disk_jobs.request(await self._disk_jobs.plan("", target), force=True)
             self._has_move = True
         except (GarageLiteError, OSError) as error:
             log.error("The move failed: %s", error)

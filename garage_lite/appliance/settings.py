@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from garage_lite.appliance.config_edit import read_settings, with_setting
 from garage_lite.appliance.data_locations import DATA, METADATA
-from garage_lite.appliance.disk_plan import directories
+from garage_lite.appliance.disk_plan import Change, directories, with_changes
 from garage_lite.config import load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.block.markers import MARKER_NAME, marker_id, marker_node
@@ -102,6 +102,9 @@ class SettingsFile:
     def _marker(self, directory: str) -> str:
         marker = read_whole(self._files, f"{directory}/{MARKER_NAME}", 4 * KIB) or b""
         return marker.decode("utf-8", "replace")
+
+    async def apply(self, changes: Callable[[str], list[Change]]) -> None:
+        await self.change(lambda text: with_changes(text, changes(text)))
 
     async def change(self, edit: Callable[[str], str]) -> None:
         """Replace the text by what `edit` returns for it. `edit` may block."""

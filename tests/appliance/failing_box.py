@@ -47,6 +47,7 @@ class Box:
         self.old_disk, self.new_disk = map(self.files.disk, (self.old.parent, self.new.parent))
         self.settings = SettingsFile(self.files, str(self.config), lambda: False)
         self.outcome, self.reports, self.backups = "finished", {}, []
+        self.states, self.details = {}, {}
         self.released, self.starts, self.is_up, self.can_start = [], [], True, True
         self.boot()
 
@@ -96,13 +97,24 @@ class Box:
         operation, body = call.name, call.request
         if not self.is_up:
             return None
+        if operation == "ListDisks":
+            paths = self.paths()[1]
+            return {"disks": [{"path": p, "state": self.states.get(p, "working")} for p in paths]}
         if operation == "GetDiskJobs":
-            return {
-                "jobs": [{"path": p, "state": s or self.outcome} for p, s in self.reports.items()]
-            }
+            return {"jobs": list(map(self.report, self.reports))}
         assert body["disk"] in self.paths()[1] or self.reports[body["disk"]] is None
         self.reports[body["disk"]] = "canceled" if operation == "CancelDiskJob" else None
-        return {}
+        self.details |= {"gone": True} if body.get("gone") else {}
+        return self.report(body["disk"])
+
+    def report(self, path):
+        state = self.reports[path] or self.outcome
+        counts = ("bytesDone", "bytesTotal", "unreadableBlocks", "healedBlocks", "lostFileCount")
+        return {
+            "path": path, "state": state, "ended": None if state == "running" else "2026-01-01",
+            "phase": None, "gone": False, "error": None, "stillUsed": [], "canUnplug": True,
+            **dict.fromkeys(counts, 0), **self.details,
+        }  # fmt: skip
 
     def backup_folders(self):
         return self.backups

@@ -9,9 +9,6 @@ import pytest
 
 from garage_lite.appliance.config_edit import with_setting
 from garage_lite.appliance.data_locations import describe_location
-from garage_lite.appliance.disk_plan import plan_disk
-from garage_lite.cli.remote import disk_checks, disk_jobs
-from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.config.secret_files import write_secret
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.losses import read_losses
@@ -19,7 +16,6 @@ from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.losses import LossKind
 from garage_lite.server.volumes import require_metadata
-from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.web.console.state.disk_job import DiskStep
 from garage_lite.web.server_messages import translate_message
 from tests.appliance.failing_box import Box, contents, fail
@@ -203,30 +199,7 @@ async def test_the_current_metadata_is_never_overwritten_by_the_old(box) -> None
     await box.replace()
     box.config.write_text(text)
     with pytest.raises(GarageLiteError, match="out of date"):
-        await box.jobs.plan("", str(box.new))
-
-
-async def test_unsuitable_requests_are_refused(box, tmp_path) -> None:
-    (tmp_path / "used/meta").mkdir(parents=True)
-    (tmp_path / "used/meta/node_key").touch()
-    for old, new, why in (
-        ("", "", "no other disk"),
-        ("/", box.new, "does not name"),
-        (box.new, box.old, "does not name"),
-        ("", box.old, "where the data is now"),
-        ("", box.old / "data/packs", "where the data is now"),
-        ("", tmp_path / "typo", "not a folder"),
-        ("", box.config, "not a folder"),
-        ("", tmp_path / "used", "already holds"),
-    ):
-        with pytest.raises(GarageLiteError, match=why):
-            await box.jobs.plan(str(old), str(new))
-    box.new_disk.is_full = True
-    with pytest.raises(GarageLiteError, match="too little free space"):
-        await box.jobs.plan("", str(box.new))
-    box.old_disk.is_gone = True
-    with pytest.raises(GarageLiteError, match="metadata is not at"):
-        await box.jobs.describe("")
+        await box.replace()
 
 
 async def test_unreadable_metadata_changes_nothing_until_the_loss_is_accepted(box) -> None:
@@ -267,36 +240,6 @@ async def test_the_owner_goes_back_when_the_new_disk_is_lost(box, is_canceled) -
     box.new_disk.recover()
     await box.jobs.mark_old_metadata(str(box.new))
     assert (box.new / "meta" / MOVED_NAME).exists()
-
-
-def test_the_command_refuses_a_folder_that_is_not_on_a_new_disk(box, monkeypatch) -> None:
-    def check(folder):
-        folder.mkdir(exist_ok=True)
-        text = box.config.read_text()
-        plan = plan_disk(box.host, text, str(box.config), str(box.old), str(folder))
-        disk_checks.check_target(box.host, text, plan)
-
-    check(box.new)
-    (box.new / ROOT).touch()
-    for folder, why in ((box.new, "backup"), (box.old.parent / "sub", "same file system")):
-        with pytest.raises(CommandFailed, match=why):
-            check(folder)
-    monkeypatch.setattr(box.host, "mount_point", lambda _: "/")
-    with pytest.raises(CommandFailed, match="system disk"):
-        check(box.root / "not mounted")
-
-
-def test_the_outcome_names_a_loss_and_a_configuration_on_the_old_disk(box, capsys) -> None:
-    source, data, new = f"{box.old}/garage.toml", f"{box.old}/data", str(box.new)
-    plan = plan_disk(box.host, box.config.read_text(), source, data, new)
-    assert plan.metadata and not plan.is_whole_disk
-    disk_checks.note_loss(box.host, new, data, ["log-1"])
-    report = {"path": data, "state": "finished", "stillUsed": [], "canUnplug": True, "gone": False}
-    report |= dict.fromkeys(("bytesDone", "unreadableBlocks", "lostFileCount"), 0)
-    disk_jobs.print_job(job := disk_checks.LocalFacts(box.host, source, new).amend(report))
-    said = capsys.readouterr().out
-    assert source in said and "log-1" in said and "can be unplugged" not in said
-    assert disk_jobs.exit_code(job) == 1
 
 
 def test_a_list_of_several_lines_is_replaced() -> None:

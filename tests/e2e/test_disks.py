@@ -70,7 +70,7 @@ def test_the_first_disk_is_replaced_twice(
         box.cli("disk", "replace", machine.disks["sda"].mounted, f"{third}/", "--no-wait")
         restart(box)
         page.reload()
-        expect(page.get_by_text("The old disk can be unplugged.")).to_be_visible(timeout=LONG_MS)
+        expect(page.get_by_text("The disk can be unplugged.")).to_be_visible(timeout=LONG_MS)
         look(page, "replace-unplug")
         assert "can be unplugged." in box.cli("disk", "status")
         page.get_by_role("button", name="Close").click()

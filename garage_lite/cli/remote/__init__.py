@@ -24,8 +24,7 @@ import_users   `import --users`
 mirror         the `mirror` commands
 losses         the `loss` commands
 disks          `disk list` and `disk acknowledge`
-disk_jobs      starts and follows the node's job that empties a disk
-disk_replace   `disk replace` and `disk remove`, with the steps that change this machine's files
+disk_jobs      prints a disk job, and runs one through the node alone
+disk_replace   the `disk` commands on the node's machine, which use appliance/disk_job.py
 disk_appliance hands those commands to an appliance
-disk_checks    what those commands check on the node's machine
 """

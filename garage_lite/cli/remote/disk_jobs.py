@@ -1,37 +1,28 @@
-"""The commands `disk remove`, `disk cancel` and `disk status`."""
+"""What the `disk` commands print about a job, and what they can do through the node alone."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+from garage_lite.web.i18n import english
 
 if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import (
-        DiskJob,
-        LocalCancelDiskJobRequest,
-        LocalRemoveDiskRequest,
-    )
+    from garage_lite.web.admin.api.disks import DiskJob as Report
 
-    class Outcome(DiskJob):
-        """A node's report, with what only the node's machine knows."""
-
-        lostMetadata: list[str]
-
-    Amend = Callable[[DiskJob], Outcome]
-
-_REMEDIES: Final = {
-    "metadata": "the metadata in {}. Run `garage-lite disk remove` for that on its machine",
-    "data": "the data directory {}. Remove that too",
-    "backup": "the backup in {}. Choose another destination",
-    "config": "{}. Move that file, and start the node with its new path",
-}
+UNREACHABLE: Final = "{}. The job continues when the node runs. See `garage-lite disk status`."
+_LOSS_HINT: Final = (
+    "If the errors stay, add --accept-loss to go on without those parts. Files may then be lost."
+)
 _FROM_BACKUP: Final = (
     "Only scheduled backups were searched. To get the files from another backup, run "
     "`garage-lite backup restore FOLDER --into DIR`, copy them out with "
@@ -43,8 +34,12 @@ _USE_AGAIN: Final = (
 )
 
 
-def unamended(job: DiskJob) -> Outcome:
-    return {**job, "lostMetadata": []}
+def job_of(report: Report) -> DiskJob:
+    """Return a job of which only the node's part is known."""
+    plan = DiskPlan(report["path"], report["path"], is_whole_disk=True)
+    state = JobState.RUNNING if report["state"] == "waiting" else JobState(report["state"])
+    failure = report["error"] if state is JobState.FAILED else None
+    return DiskJob(plan, DiskStep.EMPTY, state, report=report, failure=failure or "")
 
 
 def require_confirmation(context: Context) -> None:
@@ -57,72 +52,61 @@ def require_confirmation(context: Context) -> None:
 
 async def remove(context: Context, api: Api) -> int:
     """The exit code is 1 if the job did not finish, or if files are lost."""
-    values = context.values
+    values, node = context.values, context.values["node"]
     require_confirmation(context)
-    body: LocalRemoveDiskRequest = {
-        "disk": values["disk"],
-        "target": values["to"],
-        "gone": values["gone"],
-    }
-    job = await api.on_node(ops.RemoveDisk(body), node=values["node"])
-    if values["no_wait"] and _is_running(job):
-        print(f"Emptying {printable(job['path'])}. `garage-lite disk status` shows the progress.")
+    call = ops.RemoveDisk({"disk": values["disk"], "target": values["to"], "gone": values["gone"]})
+    first = await api.on_node(call, node=node)
+    if (job := job_of(first)).is_running and values["no_wait"]:
+        print(f"Emptying {printable(first['path'])}. `garage-lite disk status` shows the progress.")
         return 0
-    return await follow_job(api, job, values["node"])
+
+    async def refresh(_: DiskJob) -> DiskJob:
+        for each in (await api.on_node(ops.GetDiskJobs(), node=node))["jobs"]:
+            if each["disk"] == first["disk"]:
+                return job_of(each)
+        raise CommandFailed("The node no longer knows the job")
+
+    return print_outcome(await follow_job(job, refresh, unreachable=UNREACHABLE))
 
 
-async def follow_job(api: Api, job: DiskJob, node: str | None, amend: Amend = unamended) -> int:
-    """Wait for the end of a job, print its outcome and return the exit code."""
-
-    async def refresh(last: DiskJob) -> DiskJob:
-        jobs = (await api.on_node(ops.GetDiskJobs(), node=node))["jobs"]
-        if (found := next((each for each in jobs if each["disk"] == last["disk"]), None)) is None:
-            raise CommandFailed("The node no longer knows the job")
-        return found
-
-    job = await follow(
-        job,
-        _is_running,
-        refresh,
-        progress,
-        logged=True,
-        phase=phase,
-        percent=percent,
-        interrupted="The job continues on the node. `garage-lite disk cancel` stops it.",
-        unreachable="{}. The job continues when the node runs. See `garage-lite disk status`.",
-    )
-    print_job(outcome := amend(job))
-    return exit_code(outcome)
-
-
-def exit_code(job: Outcome) -> int:
-    return int(job["state"] != "finished" or bool(job["lostFileCount"] or job.get("lostMetadata")))
+async def follow_job(
+    job: DiskJob,
+    refresh: Callable[[DiskJob], Awaitable[DiskJob]] = lambda job: asyncio.sleep(0, job),
+    until: Callable[[], bool] = bool,
+    **options: Any,
+) -> DiskJob:
+    """Show the progress of a job until it ends, or `until` holds. The options are `follow`'s."""
+    options.setdefault("interrupted", "The job continues. `garage-lite disk cancel` stops it.")
+    options |= {"logged": True, "phase": _phase, "percent": _percent}
+    return await follow(job, lambda j: j.is_running and not until(), refresh, progress, **options)
 
 
 async def cancel(context: Context, api: Api) -> int:
-    body: LocalCancelDiskJobRequest = {"disk": context.values["disk"]}
-    await api.on_node(ops.CancelDiskJob(body), node=context.values["node"])
+    call = ops.CancelDiskJob({"disk": context.values["disk"]})
+    await api.on_node(call, node=context.values["node"])
     print("The disk is used again. What has been copied stays on the other disks.")
     return 0
 
 
-def status_json(jobs: list[Outcome], rebalance_failure: str | None = None) -> dict[str, object]:
+def status_json(jobs: list[DiskJob], rebalance_failure: str | None = None) -> dict[str, object]:
     """Return the result of `disk status --json`. On the node's machine, the command fills in the
     other members."""
     return {
-        "jobs": jobs,
+        "jobs": [{**job.report, "lostMetadata": job.lost} for job in jobs if job.report],
         "rebalanceFailure": rebalance_failure,
         "applianceJob": None,
         "metadataLoss": None,
     }
 
 
-async def status(context: Context, api: Api, amend: Amend = unamended) -> dict[str, object]:
+async def status(
+    context: Context, api: Api, complete: Callable[[Report], DiskJob] = job_of
+) -> dict[str, object]:
     """Print the node's jobs, and return the result for --json."""
     found = await api.on_node(ops.GetDiskJobs(), node=context.values["node"])
-    jobs = [amend(each) for each in found["jobs"]]
+    jobs = [complete(each) for each in found["jobs"]]
     for job in jobs:
-        print_job(job)
+        print_outcome(job)
     if not jobs:
         print("No disk is being emptied.")
     if failure := await _rebalance_failure(api, context.values["node"]):
@@ -136,33 +120,79 @@ async def _rebalance_failure(api: Api, node: str | None) -> str | None:
     return max(runs, key=lambda each: each["id"]).get("undone") if runs else None
 
 
-def _is_running(job: DiskJob) -> bool:
-    return job["state"] in ("running", "waiting")
-
-
-def phase(job: DiskJob) -> tuple[str | None, bool]:
+def _phase(job: DiskJob) -> Hashable:
     """A job that waits is in a phase of its own, so that a log says why at once."""
-    return job["phase"], bool(job["error"])
+    return job.step, job.report and (job.report["phase"], bool(job.report["error"]))
 
 
-def percent(job: DiskJob) -> int | None:
-    if job["phase"] == "healing":
-        return percent_of(job["healedBlocks"], job["unreadableBlocks"])
-    return percent_of(job["bytesDone"], job["bytesTotal"])
+def _percent(job: DiskJob) -> int | None:
+    if (report := job.report) is None:
+        return job.percent
+    if report["phase"] == "healing":
+        return percent_of(report["healedBlocks"], report["unreadableBlocks"])
+    return percent_of(report["bytesDone"], report["bytesTotal"])
 
 
 def progress(job: DiskJob) -> str:
-    text = f"{format_size(job['bytesDone'])} of {format_size(job['bytesTotal'])} copied"
-    if job["phase"] == "retrying":
+    if job.step is DiskStep.PREPARE:
+        what = "copy its metadata" if job.plan.metadata else "add a disk"
+        return f"the node is stopped to {what}" + (f": {job.percent}%" if job.percent else "")
+    if job.step is DiskStep.RELEASE:
+        return "releasing the disk"
+    if (report := job.report) is None:
+        return "waiting for the old disk" if job.awaited else "waiting for the node to start"
+    text = f"{format_size(report['bytesDone'])} of {format_size(report['bytesTotal'])} copied"
+    if report["phase"] == "retrying":
         text += ", reading bad areas again"
-    elif job["phase"] == "healing":
-        text = f"{job['healedBlocks']} of {job['unreadableBlocks']} unreadable blocks replaced"
-    return f"{text}. Waiting: {job['error']}" if job["error"] else text
+    elif report["phase"] == "healing":
+        healed, unreadable = report["healedBlocks"], report["unreadableBlocks"]
+        text = f"{healed} of {unreadable} unreadable blocks replaced"
+    return f"{text}. Waiting: {report['error']}" if report["error"] else text
 
 
-def print_job(job: Outcome) -> None:
-    for line in _outcome(job):
+def print_lines(lines: list[str]) -> None:
+    for line in lines:
         print(printable(line))
+
+
+def print_outcome(job: DiskJob) -> int:
+    """Return the exit code, which is 1 if the job did not finish, or if files are lost."""
+    print_lines(outcome_lines(job))
+    has_lost = job.lost or (job.report and job.report["lostFileCount"])
+    return int(job.state is not JobState.FINISHED or bool(has_lost))
+
+
+def outcome_lines(job: DiskJob) -> list[str]:
+    if job.is_running:
+        return [f"Emptying {job.plan.data}: {progress(job)}"]
+    ending = [english("replace", key, path=path) for key, path in job.ending]
+    if job.has_gone_back:
+        return ending
+    lines = metadata_lines(job)
+    if job.failure:
+        lines.append(f"The job failed: {job.failure.rstrip('.')}.")
+        lines += [_LOSS_HINT] if job.needs_consent else []
+    elif job.report is not None and job.state is JobState.FINISHED:
+        lines += _data_lines(job.report)
+    elif job.report is not None and job.report["error"]:
+        lines.append(job.report["error"])
+    return lines + ending
+
+
+def metadata_lines(job: DiskJob) -> list[str]:
+    plan, lines = job.plan, []
+    if has_moved := plan.metadata and job.step is not DiskStep.PREPARE:
+        lines.append(f"The metadata is now in {plan.new_metadata}.")
+    if job.lost:
+        lines += loss_lines(job.lost)
+    elif job.unreadable:
+        lines.append(english("replace", "replace.unreadable"))
+    if has_moved and plan.metadata in job.unmarked:
+        lines.append(
+            f"{plan.metadata} is out of date now, but its disk is not writable, so it could not"
+            " be marked. Never start a node on it."
+        )
+    return lines
 
 
 def loss_lines(paths: list[str]) -> list[str]:
@@ -173,15 +203,8 @@ def loss_lines(paths: list[str]) -> list[str]:
     ]
 
 
-def _outcome(job: Outcome) -> list[str]:
-    path = job["path"]
-    if _is_running(job):
-        return [f"Emptying {path}: {progress(job)}"]
-    if job["state"] == "canceled":
-        return [f"Emptying {path} was canceled. {job['error'] or ''}".rstrip()]
-    if job["state"] != "finished":
-        return [f"Emptying {path} failed: {job['error']}"]
-    lines = [f"The node no longer uses {path}. It copied {format_size(job['bytesDone'])}."]
+def _data_lines(job: Report) -> list[str]:
+    lines = [f"The node has copied {format_size(job['bytesDone'])}."]
     if job["unreadableBlocks"]:
         count = format_count(job["unreadableBlocks"], "block")
         lines.append(f"{count} could not be read. Replaced from elsewhere: {job['healedBlocks']}.")
@@ -190,13 +213,6 @@ def _outcome(job: Outcome) -> list[str]:
         lines += [f"  {name}" for name in job["lostFiles"]]
         lines.append(_FROM_BACKUP)
         lines += [f"If this disk turns up, or an emptied one had them: {_USE_AGAIN}"] * job["gone"]
-    if job.get("error"):
+    if job["error"]:
         lines.append(f"Do not erase the disk. {job['error']} To use it again: {_USE_AGAIN}")
-    for each in job["stillUsed"]:
-        remedy = _REMEDIES[each["role"]].format(each["path"])
-        lines.append(f"Do not unplug the disk yet: it also holds {remedy}.")
-    if job.get("lostMetadata"):
-        lines += loss_lines(job["lostMetadata"])
-    elif job["canUnplug"] and not job["gone"]:
-        lines.append("The disk can be unplugged. Its old data is still on it.")
     return lines

@@ -1,40 +1,52 @@
 """The `disk` commands that involve more than the running node: its metadata and garage.toml.
 
-An appliance does the whole job (disk_appliance.py). For any other node, the command does the next
-step that is possible, and says what its user must do before running it again.
+An appliance does the whole job (disk_appliance.py). For any other node, the command runs the same
+driver for as long as it can, and says what its user must do before running it again.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import shlex
 import stat
-from contextlib import ExitStack, suppress
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace as with_fields
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from garage_lite.appliance import disk_plan
+from garage_lite.appliance import disk_checks, disk_plan
 from garage_lite.appliance.config_edit import setting_line
-from garage_lite.cli.remote import disk_appliance, disk_checks, disk_jobs
+from garage_lite.appliance.disk_job import DiskJobRunner
+from garage_lite.cli.remote import disk_appliance, disk_jobs
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.run import with_node
 from garage_lite.config import find_config_file
 from garage_lite.config.paths import absolute_path
 from garage_lite.core.block.markers import DataDirectory
-from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
+from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, read_whole
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.lock import is_locked
-from garage_lite.core.disk.moved_metadata import MOVED_NAME
-from garage_lite.core.errors import ConfigError, GarageLiteError
+from garage_lite.core.errors import ConfigError, DataDirError, GarageLiteError
+from garage_lite.core.tasks import in_background
+from garage_lite.core.text.normalize import printable
+from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.host import Host, is_within
-from garage_lite.web.admin.api import ops
-from garage_lite.web.console.state.disk_job import DiskPlan
+from garage_lite.web.admin.api import NodeCall, Response, ops
+from garage_lite.web.console.state.disk_job import (
+    LOSS_NOTE_NAME,
+    DiskJob,
+    DiskPlan,
+    DiskStep,
+    DoubtfulTarget,
+)
 
 if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import DiskJob, LocalRemoveDiskRequest
+    from garage_lite.web.admin.api.disks import DiskJob as Report
 
 
 def replace(context: Context) -> int:
@@ -105,15 +117,10 @@ def status(context: Context) -> None:
     if source is None:
         result = asyncio.run(with_node(disk_jobs.status, context))
     elif not (result := disk_appliance.print_status(context, source)):
-        facts = _local_facts(source)
-        result = asyncio.run(with_node(partial(disk_jobs.status, amend=facts.amend), context))
-        result["metadataLoss"] = facts.loss_json()
-        facts.print_rest()
+        facts = _LocalFacts(source)
+        result = asyncio.run(with_node(partial(disk_jobs.status, complete=facts.job_of), context))
+        result["metadataLoss"] = facts.print_loss()
     context.json.show(result)
-
-
-def _local_facts(source: str) -> disk_checks.LocalFacts:
-    return disk_checks.LocalFacts(Host(), source, disk_plan.directories(_read(source))[0])
 
 
 def _config_file(context: Context) -> str | None:
@@ -149,76 +156,96 @@ def _path_of(context: Context, name: str) -> str:
 
 
 def _run(context: Context, source: str, old: str, new: str) -> int:
-    values, host, text = context.values, Host(), _read(source)
     disk_jobs.require_confirmation(context)
-    old = _path_of(context, old)
-    if (job := disk_appliance.running_job(source, old)) is not None and not values["gone"]:
+    values, old = context.values, _path_of(context, old)
+    if (job := disk_appliance.running_job(source, old)) is not None:
+        if values["gone"]:  # The owner gives up a disk that has failed during the job.
+            target = job.plan.target or None
+            call = ops.RemoveDisk({"disk": job.plan.data, "target": target, "gone": True})
+            asyncio.run(with_node(lambda _, api: api.on_node(call), context))
         return disk_appliance.follow_job(context, source, job)
-    if job is None and (code := _repeat_outcome(context, source, text, old)) is not None:
-        return code
+    if (job := _earlier_job(context, source, old)) is not None:
+        return disk_jobs.print_outcome(job)
     with explaining():
-        plan = disk_plan.plan_disk(
-            host, text, source, old, new, keep_metadata=values["keep_metadata"]
-        )
-        if plan.is_missing and not values["gone"]:
+        host, metadata = Host(), disk_plan.directories(_read(source))[0]
+        is_appliance = disk_appliance.is_running(source, metadata)
+        node = _OwnersNode(context, source, is_running=not is_appliance and is_locked(metadata))
+        runner = DiskJobRunner(host, node, node, is_appliance=is_appliance)
+        runner.job = disk_appliance.load_job(source) if is_appliance else None
+        plan = asyncio.run(_checked_plan(context, runner, old, new))
+        if node.is_running and (plan.metadata or plan.others):
+            what = ", ".join(filter(None, [plan.metadata, *plan.others]))
             raise CommandFailed(
-                f"The disk of {plan.data} is missing. Connect it. If it is gone for good, add"
-                " --gone --yes."
+                f"The disk also holds {what}, which can only move while the node is stopped."
+                " Nothing was changed. Stop the node, and run this command again."
+                + (" To move only the data, add --keep-metadata." if plan.data else "")
             )
-        if job is not None:  # The owner gives up a disk that has failed during the job.
-            asyncio.run(with_node(partial(_start, plan), context))
-            return disk_appliance.follow_job(context, source, job)
-        if not values.get("force", True):  # `disk remove` uses no new disk.
-            disk_checks.check_target(host, text, plan)
-        if disk_appliance.is_running(source, disk_plan.directories(text)[0]):
-            return disk_appliance.request(context, host, source, text, plan)
-        if changes := disk_plan.changes_to_begin(host, text, plan):
-            return _prepare(context, host, source, plan, changes)
-    return asyncio.run(with_node(partial(_empty, source, plan), context))
+        folder = disk_checks.new_folder(host, _read(source), plan)
+        if folder and disk_checks.shares_old_disk(host, plan, folder):
+            print(printable(f"Note: {folder} is on the same file system as {plan.disk}."))
+        job = asyncio.run(runner.new_job(plan, values["gone"], values["accept_loss"]))
+        if is_appliance:
+            return disk_appliance.request(context, source, job)
+        if disk_plan.is_copied(host, plan):
+            print(f"The metadata is in {plan.new_metadata} already.")
+    drive = _first_run if job.step is DiskStep.PREPARE else _second_run
+    return asyncio.run(drive(context, runner, node, job))
 
 
-def _repeat_outcome(context: Context, source: str, text: str, old: str) -> int | None:
-    """If an earlier run has taken the disk out of garage.toml, print its outcome, and return
-    the exit code."""
-    metadata, listed = disk_plan.directories(text)
+def _earlier_job(context: Context, source: str, old: str) -> DiskJob | None:
+    """Return the job of an earlier run, if that has taken the disk out of garage.toml."""
+    metadata, listed = disk_plan.directories(_read(source))
     if any(is_within(path, old) for path in (metadata, *(each.path for each in listed))):
         return None
     reports = asyncio.run(disk_appliance.node_reports(context))
     for report in reversed(reports or []):
         if report["state"] == "finished" and is_within(report["path"], old):
-            disk_jobs.print_job(amended := _local_facts(source).amend(report))
-            return disk_jobs.exit_code(amended)
+            return _LocalFacts(source).job_of(report)
     return None
 
 
-def _prepare(
-    context: Context, host: Host, source: str, plan: DiskPlan, changes: list[disk_plan.Change]
+async def _checked_plan(context: Context, runner: DiskJobRunner, old: str, new: str) -> DiskPlan:
+    """Add to a refusal the flag that overrules it."""
+    values = context.values
+    plan = await runner.plan(old, new, keep_metadata=values["keep_metadata"])
+    try:
+        await runner.check(plan, is_gone=values["gone"], force=values.get("force", False))
+    except DoubtfulTarget as error:
+        hint = "Nothing was changed. To use it anyway, add --force."
+        raise CommandFailed(f"{error.message} {hint}") from error
+    except DataDirError as error:
+        if plan.is_missing and not values["gone"]:
+            raise CommandFailed(f"{error.message} To confirm, add --gone --yes.") from error
+        raise
+    return plan
+
+
+async def _first_run(
+    context: Context, runner: DiskJobRunner, node: _OwnersNode, job: DiskJob
 ) -> int:
-    """Copy the metadata, and put the new directories into garage.toml."""
-    metadata, listed = disk_plan.directories(_read(source))
-    is_running = is_locked(metadata)
-    if is_running and (plan.metadata or plan.others):
-        what = ", ".join(filter(None, [plan.metadata, *plan.others]))
-        raise CommandFailed(
-            f"The disk also holds {what}, which can only move while the node is stopped. Nothing"
-            " was changed. Stop the node, and run this command again."
-            + (" To move only the data, add --keep-metadata." if plan.data else "")
+    """Follow the job until the owner must start the node."""
+
+    async def follow(**options: Any) -> None:
+        await disk_jobs.follow_job(
+            job, until=lambda: job.step is not DiskStep.PREPARE, interrupted=None, **options
         )
-    disk_appliance.create_directories(host, plan, metadata)
-    lost = []
-    if disk_plan.is_copied(host, plan):
-        print(f"The metadata is in {plan.new_metadata} already.")
-    elif plan.metadata or plan.others:
-        data = [each.path for each in listed]
-        lost = _copy(host, plan, metadata, data, accepts_loss=context.values["accept_loss"])
-    disk_plan.offer_target(host, _read(source), plan)
-    _edit(source, changes)
-    if disk_checks.holds_config(host, source, plan.data or plan.metadata):
+
+    async def discard_copy() -> None:
+        job.is_canceled = True
+        await follow()
+
+    async with in_background(runner.run(job)):
+        await follow(cancel=discard_copy)
+    if not job.is_running:
+        raise CommandFailed(" ".join(disk_jobs.outcome_lines(job)))
+    plan, source = job.plan, node.path
+    disk_jobs.print_lines(disk_jobs.metadata_lines(job))
+    if disk_plan.holds_config(Host(), source, plan.data or plan.metadata):
         print(f"{source} is on the old disk too. Move it before you unplug that disk.")
-    start = "restart" if is_running else "start"
+    start = "restart" if node.is_running else "start"
     if not plan.data:
         print(f"Next, {start} the node. It then no longer uses {plan.disk}.")
-        return int(bool(lost))
+        return int(bool(job.lost))
     words = ["garage-lite", *(["-c", source] if context.flags.config_file else []), "disk"]
     words += ["replace", plan.data, plan.target] if plan.target else ["remove", plan.data]
     words += [
@@ -226,42 +253,112 @@ def _prepare(
     ]
     print(f"The data has not moved yet. Next, {start} the node, and move it while the node serves:")
     print(f"  {shlex.join(words)}")
-    return int(bool(lost))
+    return int(bool(job.lost))
 
 
-def _copy(
-    host: Host, plan: DiskPlan, metadata: str, data: list[str], *, accepts_loss: bool
-) -> list[str]:
-    """Return the files that have lost something."""
-    from garage_lite.appliance.metadata_copy import MetadataCopy
+async def _second_run(
+    context: Context, runner: DiskJobRunner, node: _OwnersNode, job: DiskJob
+) -> int:
+    """Follow the job to its end, for as long as the node answers."""
+    plan, no_wait = job.plan, context.values["no_wait"]
+    if (answer := await node.call_node(ops.ListDisks())) is None:
+        raise CommandFailed(node.absence)
+    if plan.target and all(each["path"] != plan.target for each in answer["disks"]):
+        raise CommandFailed(
+            f"The node does not use {plan.target} yet. Restart it, and run this command again."
+        )
 
-    copy, line = MetadataCopy(host, plan, data, accepts_loss=accepts_loss), ProgressLine()
-    user = host.user_for(None, [metadata])
-    with ExitStack() as stack:
-        stack.enter_context(copy.lock())
-        stack.callback(line.clear)
+    def may_leave() -> bool:
+        return bool(node.absence or (no_wait and job.report and job.report["ended"] is None))
+
+    async with in_background(runner.run(job)):
+        await disk_jobs.follow_job(job, until=may_leave)
+    if job.is_running and node.absence:
+        raise CommandFailed(disk_jobs.UNREACHABLE.format(node.absence.rstrip(".")))
+    if job.is_running:
+        print(f"Emptying {plan.data}. Run this command again to follow the job and to finish it.")
+        return 0
+    if job.failure and job.report is None:
+        raise CommandFailed(" ".join(disk_jobs.outcome_lines(job)))
+    if job.state is JobState.FINISHED:
+        job.lost = _LocalFacts(node.path).lost_with(plan.data)
+    return disk_jobs.print_outcome(job)
+
+
+class _OwnersNode:
+    """The runner's `NodeControl` and `ConfigFile`, for a node that its owner stops and starts."""
+
+    def __init__(self, context: Context, source: str, *, is_running: bool) -> None:
+        self._context, self.path, self.is_running = context, source, is_running
+        self.absence = ""
+        """Why the node has not answered the last call."""
+
+    async def stop_for_job(self) -> bool:
+        return True  # If the metadata moves, the owner has stopped it, and the copy takes its lock.
+
+    async def resume(self) -> None:
+        await asyncio.Event().wait()  # The command's next run continues.
+
+    async def call_node(self, call: NodeCall[Response]) -> Response | None:
         try:
-            unreadable = copy.run(lambda percent: line.show(f"Copying the metadata: {percent}%"))
-            if copy.lost:
-                disk_checks.note_loss(host, plan.new_metadata or metadata, plan.data, copy.lost)
-            for path in filter(host.files.exists, [plan.new_metadata, *plan.others.values()]):
-                if user is not None:
-                    host.give(path, user, recursive=True)
-                    host.files.sync_file_system(path)
-            is_marked = copy.commit()
-        except BaseException as error:
-            with suppress(OSError):  # The next attempt removes it.
-                copy.discard()
-            if isinstance(error, GarageLiteError) and copy.lost and not accepts_loss:
-                raise CommandFailed(f"{error.message} {disk_appliance.LOSS_HINT}") from error
-            raise
-    if user is not None and plan.metadata:
-        with suppress(OSError):  # Its existence is what counts.
-            host.give(f"{plan.metadata}/{MOVED_NAME}", user, recursive=False)
-    if plan.metadata:
-        print(f"Copied the metadata to {plan.new_metadata}.")
-    disk_appliance.print_warnings(unreadable, copy.lost, [] if is_marked else [plan.metadata])
-    return copy.lost
+            answers, self.absence = await disk_appliance.ask_node(self._context, call), ""
+        except (GarageLiteError, CommandFailed) as error:
+            self.absence = str(error)
+            return None
+        for message in answers["error"].values():
+            raise DataDirError(message)
+        return next(iter(answers["success"].values()))
+
+    def backup_folders(self) -> list[str]:
+        return []  # The node's report names them.
+
+    async def release_disk(self, mount: str) -> bool:
+        return False
+
+    def read(self) -> str:
+        return _read(self.path)
+
+    async def apply(self, changes: Callable[[str], list[disk_plan.Change]]) -> None:
+        ProgressLine().clear()
+        _edit(self.path, changes(self.read()))
+
+
+class _LocalFacts:
+    """Completes the node's reports of its jobs with what only its machine knows."""
+
+    def __init__(self, source: str) -> None:
+        self._source, self._data, self._is_shown = source, "", False
+        self._path = f"{disk_plan.directories(_read(source))[0]}/{LOSS_NOTE_NAME}"
+        self._lost: list[str] = []
+        with suppress(OSError, ValueError, KeyError, TypeError):  # `troubles` has the loss too.
+            note = json.loads(read_whole(Host().files, self._path) or b"{}")
+            self._data, self._lost = note["data"], note["lost"]
+
+    def lost_with(self, data: str) -> list[str]:
+        """Return the metadata that was lost in the first run for a data directory."""
+        self._is_shown |= data == self._data
+        return self._lost if data == self._data else []
+
+    def job_of(self, report: Report) -> DiskJob:
+        """Also adds garage.toml to what the report says is still used."""
+        job, path = disk_jobs.job_of(report), report["path"]
+        if report["state"] != "finished":
+            return job
+        job.lost = self.lost_with(path)
+        with suppress(OSError):  # The old disk may be dead.
+            job.plan = with_fields(job.plan, is_whole_disk=Host().mount_point(path) != "/")
+            if disk_plan.holds_config(Host(), self._source, path):
+                report["stillUsed"].append({"role": "config", "path": self._source})
+                report["canUnplug"] = False
+        return job
+
+    def print_loss(self) -> dict[str, object] | None:
+        """Print the loss unless a job has named it, and return it for --json."""
+        if not self._lost:
+            return None
+        lines = [] if self._is_shown else disk_jobs.loss_lines(self._lost)
+        disk_jobs.print_lines([*lines, f"To dismiss this warning, delete {self._path}."])
+        return {"files": self._lost, "noteFile": self._path}
 
 
 def _edit(source: str, changes: list[disk_plan.Change]) -> None:
@@ -297,29 +394,3 @@ def _write(path: str, text: str) -> None:
             os.unlink(temporary)
         raise
     files.sync_directory(os.path.dirname(path))
-
-
-async def _start(plan: DiskPlan, context: Context, api: Api) -> DiskJob:
-    body: LocalRemoveDiskRequest = {
-        "disk": plan.data,
-        "target": plan.target or None,
-        "gone": context.values["gone"],
-    }
-    return await api.on_node(ops.RemoveDisk(body))
-
-
-async def _empty(source: str, plan: DiskPlan, context: Context, api: Api) -> int:
-    known = [each["path"] for each in (await api.on_node(ops.ListDisks()))["disks"]]
-    if plan.target and plan.target not in known:
-        raise CommandFailed(
-            f"The node does not use {plan.target} yet. Restart it, and run this command again."
-        )
-    job = await _start(plan, context, api)
-    if context.values["no_wait"] and job["state"] != "finished":
-        print(f"Emptying {plan.data}. Run this command again to follow the job and to finish it.")
-        return 0
-    code = await disk_jobs.follow_job(api, job, None, _local_facts(source).amend)
-    jobs = (await api.on_node(ops.GetDiskJobs()))["jobs"]
-    if any(each["disk"] == job["disk"] and each["state"] == "finished" for each in jobs):
-        _edit(source, disk_plan.changes_to_end(Host(), _read(source), plan))
-    return code

@@ -1,4 +1,4 @@
-"""The replacement or removal of an appliance's disk, as appliance/disk_job.py stores it."""
+"""The replacement or removal of a disk, as appliance/disk_job.py runs it, and how it ends."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from garage_lite.core.errors import DataDirError
 from garage_lite.core.records import pack, stored, unpack
 from garage_lite.core.text.coded import code_json, restored
 from garage_lite.core.workers.runtime.job import JobState
@@ -17,6 +18,10 @@ else:
 
 LOSS_NOTE_NAME: Final = "garage-lite-incomplete-copy"
 """The file in which the command line keeps `DiskJob.lost`, beside metadata that it has copied."""
+
+
+class DoubtfulTarget(DataDirError):
+    """The new folder is probably the wrong one, but the owner may insist on it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +42,7 @@ class DiskPlan:
     is_whole_disk: bool = False
     """Whether the node then has nothing left on the file system at `disk`."""
     is_missing: bool = False
-    """Whether the data directory is not there, so that nothing can be read from it."""
+    """Whether the data directory is missing or hangs, so that nothing can be read from it."""
 
     @property
     def verb(self) -> str:
@@ -111,10 +116,36 @@ class DiskJob:
         """Once the owner has closed the report of a finished job, the old disk counts as gone."""
         return self.rollback is not None and not (self.is_seen and self.state is JobState.FINISHED)
 
+    @property
+    def ending(self) -> list[tuple[str, str]]:
+        """The last sentences about the job, in the console and from the command. Each is a key of
+        locales/*/replace.json and its path."""
+        disk, report = self.plan.disk, self.report
+        if self.has_gone_back:
+            return [("replace.gone_back", disk)]
+        if self.state is not JobState.FINISHED:
+            canceled = [("replace.canceled", disk)] if self.state is JobState.CANCELED else []
+            return [] if self.is_running else [*canceled, ("replace.kept", disk)]
+        used = dict.fromkeys(self.backups, "backup")
+        if report is not None and not self.is_unmounted:
+            used |= {each["path"]: each["role"] for each in report["stillUsed"]}
+        found = [("replace.unused", self.plan.data or disk)]
+        found += [(f"replace.holds_{role}", path) for path, role in used.items()]
+        is_gone = self.is_gone if report is None else report["gone"]
+        if self.lost or (report is not None and report["error"]):
+            found.append(("replace.keep", disk))
+        elif self.plan.is_whole_disk and not (used or is_gone):
+            found.append(("replace.unplug" if self.is_unmounted else "replace.unmount", disk))
+        return found
+
+    @property
+    def can_unplug(self) -> bool:
+        return any(key in ("replace.unplug", "replace.unmount") for key, _ in self.ending)
+
     def as_json(self) -> dict[str, Any]:
         """Return the job for the console, with what translates its failure."""
-        code = code_json(self.failure)
-        return asdict(self) | {"failure_code": code, "needs_consent": self.needs_consent}
+        derived = {"needs_consent": self.needs_consent, "ending": self.ending}
+        return asdict(self) | derived | {"failure_code": code_json(self.failure)}
 
     def pack(self) -> dict[str, Any]:
         """Return the stored form. Version 0.3.0 reads the code of the failure from this key."""
@@ -146,9 +177,22 @@ class DiskJobs(Protocol):
         """Plan to replace that disk by the folder `new`, or without `new` to remove it."""
         ...
 
+    async def check_old_disk(self, plan: DiskPlan, *, is_gone: bool) -> None:
+        """Make those checks of `request` that need no new disk."""
+        ...
+
+    async def create_folder(self, path: str) -> None: ...
+
     async def request(
-        self, plan: DiskPlan, *, is_gone: bool = False, accepts_loss: bool = False
-    ) -> DiskJob: ...
+        self,
+        plan: DiskPlan,
+        *,
+        is_gone: bool = False,
+        accepts_loss: bool = False,
+        force: bool = False,
+    ) -> DiskJob:
+        """Check a plan and begin its job. With `force`, this raises no DoubtfulTarget."""
+        ...
 
     async def go_back(self) -> None:
         """End the job, and start the node on the metadata that it had before the move."""

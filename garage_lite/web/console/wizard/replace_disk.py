@@ -19,10 +19,9 @@ from urllib.parse import urlencode
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.disks import UNAVAILABLE
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
+from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, DoubtfulTarget
 from garage_lite.web.console.state.page import (
     button,
     checkbox,
@@ -42,16 +41,12 @@ from garage_lite.web.console.wizard.offline_jobs import (
 
 SCREEN: Final = "/#/settings/disks"
 _GONE: Final = "gone"
+_FORCE: Final = "force"
 _ERRORS: Final = (GarageLiteError, OSError)
 
 
 def _why(ctx: RequestContext, error: Exception) -> str:
     return ctx.message(error.message if isinstance(error, GarageLiteError) else str(error))
-
-
-def _is_unavailable(ctx: RequestContext, plan: DiskPlan) -> bool:
-    known = () if ctx.console.node is None else ctx.console.node.admin.disks
-    return plan.is_missing or any(d.path == plan.data and d.state in UNAVAILABLE for d in known)
 
 
 def _page(ctx: RequestContext, kind: str, body: str, *, is_refused: bool) -> web.Response:
@@ -70,7 +65,7 @@ def _address(ctx: RequestContext, kind: str) -> str:
 def _form(
     ctx: RequestContext, kind: str, plan: DiskPlan, wrong: str, inputs: str = ""
 ) -> web.Response:
-    t, is_gone = ctx.t, _is_unavailable(ctx, plan)
+    t, is_gone = ctx.t, plan.is_missing
     texts = [] if is_gone else [f"{kind}_intro", "unreadable_intro"]
     texts += ["offline"] if plan.metadata else ["restart"] if kind == "move" else []
     body = f'<p class="mono">{escape(plan.disk)}</p>'
@@ -87,8 +82,9 @@ def _form(
 
 
 async def show_replace(
-    ctx: RequestContext, wrong: str = "", picked: str = "", holds_backup: bool = False
+    ctx: RequestContext, wrong: str = "", picked: str = "", confirm: str = ""
 ) -> web.StreamResponse:
+    """`confirm` names the refusal that the owner may overrule, if any."""
     machine = set_up_machine(ctx)
     try:
         plan = await machine.disk_jobs.describe(ctx.request.query.get("disk", ""))
@@ -102,38 +98,32 @@ async def show_replace(
         and not f"{each.path}/".startswith(f"{plan.disk}/")
     ]
     found = disks.with_erasing(await disks.list_disks(ctx))
+    holds_backup = confirm == disks.HOLDS_BACKUP
     choices = storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)
+    if confirm == _FORCE:
+        choices += checkbox(_FORCE, ctx.t("replace.force"), picked)
     return _form(ctx, "move", plan, wrong, choices)
 
 
-async def _problem(ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str]) -> str:
-    """Return why the request must not even format the new disk, or ""."""
-    if wrong := await password_problem(ctx, fields):
-        return wrong
-    if (job := ctx.machine.disk_jobs.job) is not None and job.is_running:
-        return ctx.t("replace.busy")
-    is_unconfirmed = _is_unavailable(ctx, plan) and not fields.get(_GONE)
-    return ctx.t("replace.gone_unconfirmed") if is_unconfirmed else ""
-
-
 async def replace(ctx: RequestContext) -> web.StreamResponse:
-    machine, fields = set_up_machine(ctx), await ctx.form()
+    jobs, fields = set_up_machine(ctx).disk_jobs, await ctx.form()
     old, path = ctx.request.query.get("disk", ""), storage.chosen_place(fields)
     try:
-        if wrong := await _problem(ctx, await machine.disk_jobs.describe(old), fields):
+        plan = await jobs.describe(old)
+        if wrong := await password_problem(ctx, fields):
             return await show_replace(ctx, wrong, path)
+        await jobs.check_old_disk(plan, is_gone=bool(fields.get(_GONE)))
         if path.startswith(disks.CHOICE):
             path = await disks.prepare_disk(ctx, path, fields)
         if not storage.is_folder(path):
             return await show_replace(ctx, ctx.t("storage.no_path"), path)
-        # The copy starts again from the beginning, so an unfinished one is no obstacle.
-        if (problem := (await machine.probe(path)).problem) not in ("", "unfinished_copy"):
-            return await show_replace(ctx, ctx.t(f"storage.{problem}", path=path), path)
         ctx.audited["folder"] = path
-        return await _begin(ctx, await machine.disk_jobs.plan(old, path), fields)
+        await jobs.create_folder(path)
+        return await _begin(ctx, await jobs.plan(old, path), fields, fields.get(_FORCE) == path)
     except Refused as refused:
-        is_backup = refused.code == disks.HOLDS_BACKUP
-        return await show_replace(ctx, disk_error_text(ctx, refused), path, is_backup)
+        return await show_replace(ctx, disk_error_text(ctx, refused), path, refused.code)
+    except DoubtfulTarget as error:
+        return await show_replace(ctx, _why(ctx, error), path, _FORCE)
     except _ERRORS as error:
         return await show_replace(ctx, _why(ctx, error), path)
 
@@ -142,12 +132,15 @@ async def remove(ctx: RequestContext) -> web.StreamResponse:
     machine, wrong = set_up_machine(ctx), ""
     try:
         plan = await machine.disk_jobs.plan(ctx.request.query.get("disk", ""))
-        if ctx.request.method == "POST":
-            fields, ctx.audited["folder"] = await ctx.form(), plan.disk
-            if not (wrong := await _problem(ctx, plan, fields)):
-                return await _begin(ctx, plan, fields)
     except _ERRORS as error:
         return _page(ctx, "remove", notice(_why(ctx, error), "bad"), is_refused=True)
+    if ctx.request.method == "POST":
+        fields, ctx.audited["folder"] = await ctx.form(), plan.disk
+        try:
+            if not (wrong := await password_problem(ctx, fields)):
+                return await _begin(ctx, plan, fields)
+        except _ERRORS as error:
+            wrong = _why(ctx, error)
     return _form(ctx, "remove", plan, wrong)
 
 
@@ -163,9 +156,9 @@ async def retry(ctx: RequestContext) -> web.StreamResponse:
         try:
             if not (wrong := await password_problem(ctx, fields)):
                 plan, accepts = await jobs.plan(old, new), bool(fields.get("accept"))
-                return _progress(
-                    ctx, await jobs.request(plan, is_gone=job.is_gone, accepts_loss=accepts)
-                )
+                is_gone = job.is_gone and plan.is_missing
+                again = await jobs.request(plan, is_gone=is_gone, accepts_loss=accepts, force=True)
+                return _progress(ctx, again)
         except _ERRORS as error:
             wrong = _why(ctx, error)
     accept = escape(t("replace.accept_loss"))
@@ -203,8 +196,10 @@ def _confirmation(
     return _page(ctx, kind, body, is_refused=bool(wrong))
 
 
-async def _begin(ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str]) -> web.Response:
-    job = await ctx.machine.disk_jobs.request(plan, is_gone=bool(fields.get(_GONE)))
+async def _begin(
+    ctx: RequestContext, plan: DiskPlan, fields: Mapping[str, str], force: bool = False
+) -> web.Response:
+    job = await ctx.machine.disk_jobs.request(plan, is_gone=bool(fields.get(_GONE)), force=force)
     return _progress(ctx, job) if job.step is DiskStep.PREPARE else see_other(SCREEN)
 
 

@@ -47,14 +47,13 @@ export function BoxJob({ job, isOffline, reload }) {
   const dismiss = () => reloadAfter(request("/api/box/disk-job", { method: "DELETE" }), reload);
   const stuck = job.step === "empty" && job.awaited ? { disk: plan.data, state: "waiting" } : null;
   const hasMoved = plan.metadata && job.step !== "prepare" && !job.has_gone_back;
-  const canceled = t(job.has_gone_back ? "replace.gone_back" : "replace.canceled", { path });
   return html`<section class="card stack">
     <div>
       <h2>${t(plan.target ? "replace.replacement" : "replace.removal")}</h2>
       <p class="mono">${path}</p>
     </div>
     <${Job}
-      status=${progress ? progress.label : state === "canceled" && canceled}
+      status=${progress && progress.label}
       progress=${progress}
       error=${job.failure && t("replace.failed", { path, why: job.failure })}
       cancel=${cancel}
@@ -65,7 +64,8 @@ export function BoxJob({ job, isOffline, reload }) {
       }
     >
       ${progress && html`<p class="hint">${t("job.wait")}</p>`}
-      ${state === "finished" && html`<${Finished} job=${job} />`}
+      ${state === "finished" && report && html`<${Losses} report=${report} />`}
+      ${state === "finished" && html`<p>${t("replace.adjust_limit")}</p>`}
       ${hasMoved && html`<p>${t("replace.metadata_moved", { path: plan.new_metadata })}</p>`}
       ${job.needs_consent && html`<p><a class="button" href="/maintenance/retry">${t("replace.retry")}</a></p>`}
       ${!job.has_gone_back && html`<${Unreadable} job=${job} />`}
@@ -74,19 +74,18 @@ export function BoxJob({ job, isOffline, reload }) {
         job.unmarked[plan.metadata] &&
         html`<${Notice} kind="warn">${t("replace.unmarked")}<//>`
       }
+      ${!progress && html`<${Ending} sentences=${job.ending} />`}
     <//>
   </section>`;
 }
 
-function Finished({ job }) {
-  const { plan, report, backups } = job;
-  const isUnpluggable = plan.is_whole_disk && !backups.length && !report?.gone && !job.lost.length;
-  const unplug = job.is_unmounted ? "replace.unplug" : "replace.unmount";
-  const kind = job.lost.length ? "warn" : "good";
-  return html`<${Notice} kind=${kind}>${t(isUnpluggable ? unplug : "replace.unused", { path: plan.disk })}<//>
-    ${backups.map((path) => html`<${Notice} key=${path} kind="warn">${t("replace.still_used", { path })}<//>`)}
-    ${report && html`<${Losses} report=${report} />`}
-    <p>${t("replace.adjust_limit")}</p>`;
+/** Shows `DiskJob.ending`, which the command prints too. */
+function Ending({ sentences }) {
+  const isGood = ["replace.unused", "replace.unplug", "replace.unmount"].includes(
+    sentences.at(-1)[0],
+  );
+  const text = sentences.map(([key, path]) => t(key, { path })).join(" ");
+  return html`<${Notice} kind=${isGood ? "good" : "warn"}>${text}<//>`;
 }
 
 function Unreadable({ job: { lost, unreadable } }) {
@@ -110,13 +109,14 @@ function Losses({ report }) {
 /** A node's job that no appliance follows. */
 export function NodeJob({ node, report, reload }) {
   if (report.state === "finished") {
-    return html`${
-      report.canUnplug &&
-      !report.gone &&
-      html`<${Notice} kind="good">${t("replace.unmount", { path: report.path })}<//>`
-    }
-      ${report.stillUsed.map(({ path }) => html`<${Notice} kind="warn">${t("replace.still_used", { path })}<//>`)}
-      <${Losses} report=${report} />`;
+    const { path, stillUsed, canUnplug, gone, error } = report;
+    const sentences = [
+      ["replace.unused", path],
+      ...stillUsed.map((each) => [`replace.holds_${each.role}`, each.path]),
+    ];
+    if (error || (canUnplug && !gone))
+      sentences.push([error ? "replace.keep" : "replace.unmount", path]);
+    return html`<${Losses} report=${report} /><${Ending} sentences=${sentences} />`;
   }
   if (!isRunning(report)) return null;
   const progress = progressOf(report);
