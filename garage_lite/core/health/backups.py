@@ -12,9 +12,9 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.records import codes_in, pack, stored, unpack
+from garage_lite.core.records import pack, stored, unpack
 from garage_lite.core.schedule import Schedule
-from garage_lite.core.text.coded import code_of, coded, value_of
+from garage_lite.core.text.coded import code_of, coded, codes_in, value_of
 from garage_lite.core.text.released import received
 
 TAG: Final = 1
