@@ -75,6 +75,11 @@ def test_the_last_release_reads_every_record_that_has_a_new_field(tmp_path_facto
     assert differences(plain(examples), read) == []
 
 
+def has_records_or_errors(_, name, hint):
+    """Other fields keep their defaults, because a new one may accept only some values."""
+    return records_in(hint) or name in ("error", "message", "failure", "failures")
+
+
 def replaced(value):
     """Copy each record in the way that changes one of its fields."""
     if dataclasses.is_dataclass(value):
@@ -92,7 +97,7 @@ def replaced(value):
 @pytest.mark.parametrize("name", RECORDS)
 def test_the_fields_of_a_later_release_are_kept(name):
     kind, write, read = RECORDS[name]
-    for is_set in (lambda *_: False, lambda *_: True):
+    for is_set in (lambda *_: False, has_records_or_errors):
         content = write(example(kind, is_set, added=1))
         without = write(example(kind, is_set))
         assert content != without and read(content) == read(without)
@@ -115,7 +120,7 @@ def test_the_fields_of_a_later_release_are_kept(name):
 )
 def test_a_stored_error_keeps_its_code(name, error):
     kind, write, read = RECORDS[name]
-    found = error(read(write(example(kind, lambda *_: True))))
+    found = error(read(write(example(kind, has_records_or_errors))))
     assert (found, code_of(found), found.values) == (TEXT, TEXT.code, TEXT.values)
 
 
