@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 
 from garage_lite.core.block.space import is_low
-from garage_lite.core.disk.pack.workspace import RESERVE_MIB
+from garage_lite.core.disk.pack.compaction import RESERVE_MIB
 from tests import process
 from tests.durability.crashes import connect, start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put

@@ -12,7 +12,6 @@ compaction   reclaiming the space of deleted records, and merging small packs
 move         moving whole packs to other data directories
 pins         which copy of a moved pack is in use
 stale        removing or using the old files of moved packs
-workspace    the free space that compaction needs on btrfs
 stopped      finding records on the disks of a stopped node, with or without the index
 read_only    reading the blocks of a stopped node, for exports and backups
 doctor       the offline check of packs and index, and the rows that rebuild the index

@@ -7,7 +7,7 @@ Compaction handles the rest, one pack at a time:
    full disk, 3 % of unused pages are enough. On btrfs, holes count as taken.
 2. If it still does, or is mostly holes, or is to be merged, its records are appended to the open
    pack, last one first, and it is cut shorter after each step. This needs free space for only one
-   step (see `workspace.py`).
+   step (see `Workspace`).
 3. A pack without live records is removed.
 
 A record is moved by changing its location in the index after the copy is synced, unless the block
@@ -23,15 +23,17 @@ from __future__ import annotations
 import logging
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 import zstandard
+from blake3 import blake3
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_format import (
+    FOLDER,
     HEADER_BYTES,
     SMALL_PACKS_MIN,
     PackRecord,
@@ -41,7 +43,7 @@ from garage_lite.core.block.pack_format import (
     is_wasteful,
 )
 from garage_lite.core.block.pack_index import garbage_row, location_row, record_row, state_row
-from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
+from garage_lite.core.block.space import PAGE_BYTES, SHORT_BYTES, allocated_bytes
 from garage_lite.core.disk.block.blocking_io import BlockCopy, CorruptCopy
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import storage_error
@@ -57,12 +59,11 @@ from garage_lite.core.disk.pack.index import (
 from garage_lite.core.disk.pack.lookup import PackLookup
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.scan import ScanResult, scan_pack, verify_record
-from garage_lite.core.disk.pack.workspace import Workspace
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import NodeError, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
-from garage_lite.core.ports import OpenMode
+from garage_lite.core.ports import Files, OpenMode
 from garage_lite.core.table.schema import Change, Removal
 
 log = logging.getLogger(__name__)
@@ -72,6 +73,7 @@ T = TypeVar("T")
 STEP_BYTES: Final = 2 * MIB
 """How much is moved at a time, apart from one record that may be larger."""
 SEARCH_STEP_BYTES: Final = 16 * MIB
+RESERVE_MIB: Final = 8
 _SURVEY_STEP_PACKS: Final = 64
 
 
@@ -497,3 +499,56 @@ class PackCompaction:
 
         if records:
             await self._index.update(changes)
+
+
+class Workspace:
+    """The free space of one data directory into which compaction copies records.
+
+    On most file systems, the holes of deleted records provide it even if another program has filled
+    the disk. On btrfs they may free nothing, so the node keeps a file `packs/reserve` there. It is
+    removed when compaction finds no other room, and written again afterwards. Its content has no
+    meaning. The methods block, and raise OSError.
+    """
+
+    def __init__(self, files: Files, directory: BlockDirectory) -> None:
+        self.lacks_reserve = directory.keeps_partial_extents
+        """Whether `restore` may have something to do."""
+        self._files = files
+        self._directory = directory
+        self._path = f"{directory.path}/{FOLDER}/reserve"
+
+    def publish(self) -> None:
+        """Have space that was just freed counted at once, if writers may be waiting for it."""
+        directory = self._directory
+        if directory.keeps_partial_extents and not directory.has_room(SHORT_BYTES):
+            self._files.sync_file_system(directory.path)
+
+    def make_room(self, wanted: int) -> int:
+        """Give up the reserve if fewer than `wanted` bytes are free. Return the free bytes."""
+        files, path = self._files, self._directory.path
+        if self._directory.keeps_partial_extents and files.free_bytes(path) < wanted:
+            self.publish()
+            if files.free_bytes(path) < wanted and files.exists(self._path):
+                self.lacks_reserve = True
+                files.remove(self._path)
+                self.publish()
+        return files.free_bytes(path)
+
+    def restore(self) -> None:
+        """Write the reserve if it is missing or incomplete, and there is room for it."""
+        files, directory, size = self._files, self._directory, 0
+        with suppress(FileNotFoundError):
+            size = files.file_size(self._path)
+        if size < RESERVE_MIB * MIB:
+            if not (directory.writable and directory.mounted()):
+                return
+            if not directory.has_room(RESERVE_MIB * MIB - size):
+                return
+            files.make_directory(f"{directory.path}/{FOLDER}")
+            mode = OpenMode.UPDATE if files.exists(self._path) else OpenMode.CREATE
+            with closing(files.open(self._path, mode)) as file:
+                for number in range(size // MIB, RESERVE_MIB):
+                    # btrfs may compress, so zeros would reserve nothing.
+                    file.write_at(number * MIB, [blake3(bytes([number])).digest(MIB)])
+                file.sync()
+        self.lacks_reserve = False

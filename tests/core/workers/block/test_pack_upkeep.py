@@ -13,7 +13,7 @@ from garage_lite.core.block.pack_format import SMALL_PACKS_MIN
 from garage_lite.core.block.pack_index import location_row, record_row
 from garage_lite.core.block.resync import BlockStatus
 from garage_lite.core.disk.pack import store
-from garage_lite.core.disk.pack.workspace import RESERVE_MIB
+from garage_lite.core.disk.pack.compaction import RESERVE_MIB
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import OpenMode

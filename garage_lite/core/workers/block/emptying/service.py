@@ -9,10 +9,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
-from garage_lite.core.disk.block.directories import DISK_JOBS, BlockDirectory
+from garage_lite.core.block.markers import readable_id
+from garage_lite.core.disk.block.directories import DISK_JOBS, BlockDirectory, read_marker
+from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.monitor import Disk, SmallState
+from garage_lite.core.disk.pack.blocking_io import list_packs
+from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import InvalidArgument, NodeError, StorageFailed
-from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
+from garage_lite.core.health.disks import STALL_SECONDS, UNAVAILABLE, Cause, DiskEvent, DiskState
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of, takes_data
 from garage_lite.core.workers.block.emptying.healing import Healers, look_again
@@ -23,7 +27,6 @@ from garage_lite.core.workers.block.emptying.record import (
     decode_records,
     encode_records,
 )
-from garage_lite.core.workers.block.emptying.reuse import use_again
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 
@@ -272,7 +275,7 @@ class EmptyingJobs:
             await self._save()
 
     async def _use_again(self, directory: BlockDirectory) -> bool:
-        if not await use_again(self._blocks, directory):
+        if not await _reopen(self._blocks, directory):
             return False
         self._note_reuse(directory)
         await self._save()
@@ -367,6 +370,46 @@ class EmptyingJobs:
     async def _save(self) -> None:
         async with self._saving:
             await self._state.set(DISK_JOBS, encode_records(self._records.values()))
+
+
+async def _reopen(blocks: PackedBlocks, directory: BlockDirectory) -> bool:
+    """Use an emptied directory again, with the blocks that are still in it.
+
+    Its packs that another directory has too become stale files (`core/disk/pack/pins.py`). The pack
+    worker indexes the others, as it does when a missing disk returns.
+
+    Return False, and change nothing, if its disk is not connected. Raises NodeError.
+    """
+    io = blocks.packs.io
+    try:
+        packs = await directory.disk.run(partial(_packs_if_connected, directory))
+    except OSError as error:
+        raise storage_error(error, f"{directory.path} can't be read") from error
+    if packs is None:
+        return False
+    indexed, elsewhere = blocks.pack_sizes(), {}
+    for pack in packs:
+        # A pack that is in no listed directory may be on a disk that is missing.
+        other = io.directory_of(pack)
+        if pack in indexed and (io.known_directory(pack) or not other.is_available):
+            elsewhere[pack] = other.id
+    await io.pins.pin_all(elsewhere)
+    blocks.single_files.abandoned.discard(directory)
+    blocks.single_files.may_exist = True  # until it has been looked at
+    directory.takes_packs = blocks.writes_packs and not directory.read_only
+    directory.disk.note(DiskEvent.EMPTYING_STOPPED)
+    await directory.disk.examine(STALL_SECONDS)
+    await blocks.disks.save()
+    io.pins.is_cleanup_due = True
+    blocks.space.count_again()
+    return True
+
+
+def _packs_if_connected(directory: BlockDirectory) -> list[bytes] | None:
+    files = directory.files
+    if readable_id(read_marker(files, directory.path).marker) != directory.id:
+        return None
+    return list_packs(files, directory.path)
 
 
 def _no_longer_used(source: BlockDirectory) -> InvalidArgument:
