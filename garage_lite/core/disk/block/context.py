@@ -120,18 +120,14 @@ class BlockContext:
             self._owned.append(ThreadPool(count, name))
             return self._owned[-1]
 
-        def jobs(*directories: BlockDirectory) -> DiskJobs:
+        def jobs(directory: BlockDirectory) -> DiskJobs:
             readers = threads(min(options.threads, options.reads_max), "block-read")
             writers = threads(half, "block-write")
-            return DiskJobs([each.disk for each in directories], readers, writers)
+            return DiskJobs([directory.disk], readers, writers)
 
         half = max(options.threads // 2, 1)
         self._computers = threads(half, "block-compute")
-        self._jobs: dict[BlockDirectory | None, DiskJobs] = {
-            each: jobs(each) for each in io.directories.values()
-        }
-        first, *others = self._jobs.values()
-        self._jobs[None] = jobs(*io.directories.values()) if others else first
+        self._jobs = {each: jobs(each) for each in io.directories.values()}
         self.choice = DiskChoice(io, self.read)
         self.space = StorageSpace(state, options.node[:16], used_bytes, self.choice.is_low)
         self.space.check_disks = partial(self.choice.check_room, BLOCK_BYTES + PAGE_BYTES)
@@ -139,7 +135,7 @@ class BlockContext:
     async def close(self) -> None:
         """Wait for the jobs in flight, except on a disk that is not responding."""
         self.begin_stopping()
-        for jobs in dict.fromkeys(self._jobs.values()):
+        for jobs in self._jobs.values():
             for pool in (jobs.writers, jobs.readers):
                 if isinstance(pool, ThreadPool) and pool in self._owned:
                     with suppress(DiskUnavailable):
@@ -148,25 +144,20 @@ class BlockContext:
         for pool in self._owned:
             pool.shutdown(wait=False)
 
-    def jobs_of(self, directory: BlockDirectory | None) -> DiskJobs:
-        """Return the threads and the deadline of a directory's disk.
-
-        None is for jobs that may touch any disk. They fail while any disk is not responding.
-        """
+    def jobs_of(self, directory: BlockDirectory) -> DiskJobs:
+        """Return the threads and the deadline of a directory's disk."""
         return self._jobs[directory]
 
     async def compute(self, job: Callable[[], T]) -> T:
         """Run a job that touches no disk, such as compression."""
         return await run_job(self._computers, job, "a block was not converted")
 
-    async def write(
-        self, job: Callable[[], T], what: str, directory: BlockDirectory | None = None
-    ) -> T:
+    async def write(self, job: Callable[[], T], what: str, directory: BlockDirectory) -> T:
         """Run a job that changes a directory. Raises DiskUnavailable, DiskFull, StorageFailed."""
         jobs = self._jobs[directory]
         return await jobs.run(jobs.writers, job, what)
 
-    async def read(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
+    async def read(self, job: Callable[[], T], directory: BlockDirectory) -> T:
         """Run a job on a disk's reader threads. Raises DiskUnavailable, StorageFailed."""
         jobs = self._jobs[directory]
         return await jobs.run(jobs.readers, job, _UNREADABLE)

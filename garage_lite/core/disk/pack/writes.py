@@ -67,7 +67,7 @@ class Packs:
     file_writer: Callable[[], FileWriter | None]
     """Returns the blocking function to use instead of an append, until packs are enabled."""
 
-    async def run(self, job: Callable[[], T], directory: BlockDirectory | None = None) -> T:
+    async def run(self, job: Callable[[], T], directory: BlockDirectory) -> T:
         """Run a job on a writer thread of a directory's disk."""
         return await self.context.write(job, "a pack file could not be read or changed", directory)
 
