@@ -16,9 +16,9 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
-from garage_lite.appliance.outages import CRASHES_MAX, Availability, Phase
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.appliance.outages import CRASHES_MAX, START_FAILED, Availability, Phase
 from garage_lite.core.health.events import HealthEvent, Transition, read_events
+from garage_lite.core.health.kinds import ConditionKind, HealthCondition
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import shortened
@@ -58,7 +58,7 @@ class ApplianceAlerts:
     async def tell(self, kind: ConditionKind, **detail: Any) -> None:
         """Send an alert now, and record it as an event as soon as the node runs.
 
-        `kind` is one of `MOMENTARY`, and has the texts `alert.KIND.text` and `alert.KIND.safe`.
+        `kind` is momentary, and has the texts `alert.KIND.text` and `alert.KIND.safe`.
         `detail` fills their placeholders, beside `name`. On return the alert is saved, so that it
         is sent even if the process exits. This waits neither for the node nor for its disks.
         """
@@ -119,7 +119,7 @@ class ApplianceAlerts:
             if seen.has_ended(self._outage.about.kind):
                 self._end(self._outage)
         elif (kind := seen.outage()) is not None:
-            is_failure = kind is ConditionKind.START_FAILED
+            is_failure = kind is START_FAILED
             detail = {"reason": shortened(reason, _REASON_CHARACTERS_MAX)} if is_failure else {}
             self._outage = self._event(Transition.BEGUN, kind, detail)
             self._is_silent = self.dispatcher.has_announced_metadata_fault(SAME_OUTAGE_MS)

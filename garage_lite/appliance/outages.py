@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from garage_lite.core.health.conditions import ConditionKind
+from garage_lite.core.health.kinds import ConditionKind
 
 FAILED_SECONDS: Final = 90
 """How long a start may keep failing. A USB disk can take a minute to appear after a boot."""
@@ -25,6 +25,11 @@ STEADY_SECONDS: Final = 90
 """How long a node must run for its start to count as a success."""
 CRASHES_MAX: Final = 3
 """So many short runs in a row are a crash loop. systemd gives up after ten starts."""
+
+START_FAILED: Final = ConditionKind("start_failed", "check_box")
+START_SLOW: Final = ConditionKind("start_slow", "check_box")
+NODE_CRASHING: Final = ConditionKind("node_crashing", "check_box")
+NODE_STALLED: Final = ConditionKind("node_stalled", "check_box")
 
 
 class Phase(Enum):
@@ -68,15 +73,15 @@ class Availability:
         if self.phase in (Phase.NOT_SET_UP, Phase.MAINTENANCE):
             return None
         if self.crashes >= CRASHES_MAX:
-            return ConditionKind.NODE_CRASHING
+            return NODE_CRASHING
         if self.blocked_s >= BLOCKED_SECONDS:
-            return ConditionKind.NODE_STALLED
+            return NODE_STALLED
         if self.phase is Phase.FAILED and self.down_s >= FAILED_SECONDS:
-            return ConditionKind.START_FAILED
-        return ConditionKind.START_SLOW if self.down_s >= STARTING_SECONDS else None
+            return START_FAILED
+        return START_SLOW if self.down_s >= STARTING_SECONDS else None
 
     def has_ended(self, outage: ConditionKind) -> bool:
         """A node that crashed or stalled may do so again, so it must run for longer."""
-        if outage in (ConditionKind.START_FAILED, ConditionKind.START_SLOW):
+        if outage in (START_FAILED, START_SLOW):
             return self.up_s >= RUNNING_SECONDS
         return self.is_steady

@@ -21,8 +21,8 @@ from garage_lite.appliance.check_limit import CHECKS_MAX, CheckHistory, Stage
 from garage_lite.core.disk.fs.mounts import file_system_of, mounts
 from garage_lite.core.disk.monitor import DISK_ERRNOS, Disk
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.conditions import ConditionKind
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskState
+from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.tasks import TaskSet
@@ -46,6 +46,10 @@ _OUTCOMES: Final = {
     CheckResult.CORRECTED: "the check repaired it",
     CheckResult.UNCHECKED: "this kind of file system checks itself",
 }
+
+DISK_REMOUNTED: Final = ConditionKind("disk_remounted", is_momentary=True)
+DISK_CHECK_FAILED: Final = ConditionKind("disk_check_failed", is_momentary=True)
+DISK_GIVEN_UP: Final = ConditionKind("disk_given_up", is_momentary=True)
 
 
 class Box(Protocol):
@@ -270,15 +274,15 @@ class Remounts:
             for disk in self._disks_on(name):
                 disk.note_write()  # Mounting has written to it.
                 await disk.examine()
-            await self._report(ConditionKind.DISK_REMOUNTED, name, _OUTCOMES[result])
+            await self._report(DISK_REMOUNTED, name, _OUTCOMES[result])
         await self._change(name, stage=Stage.DONE)
 
     async def _fail(self, name: str, reason: str) -> None:
-        await self._report(ConditionKind.DISK_CHECK_FAILED, name, reason)
+        await self._report(DISK_CHECK_FAILED, name, reason)
         await self._change(name, stage=Stage.UNMOUNTED)
 
     async def _give_up(self, name: str, reason: str) -> None:
-        await self._report(ConditionKind.DISK_GIVEN_UP, name, reason)
+        await self._report(DISK_GIVEN_UP, name, reason)
         await self._change(name, is_given_up=True, has_unrecorded_errors=True)
 
     async def _report(self, kind: ConditionKind, name: str, reason: str) -> None:

@@ -13,7 +13,7 @@ from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.auto_update.operations import AUTO_UPDATE, UPDATER
 from garage_lite.services.auto_update.updater import Updater
 from garage_lite.updates.settings import load_settings
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, UPDATE_HEALTH, AdminContext
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, AdminContext
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.updates import UPDATES
 
@@ -87,7 +87,6 @@ def add_auto_update(admin: AdminContext, console: Console) -> AbstractAsyncConte
     service = Lazy(load, lambda: updater.finds_releases() and is_on())
     admin.services.add(UPDATER, updater)
     admin.services.add(AUTO_UPDATE, service)
-    admin.services.add(UPDATE_HEALTH, service)
     if system := console.services.find(SYSTEM_UPDATES):
         admin.services.add(SYSTEM_UPDATES, system)
     return service.running(lambda loaded: loaded.stop())

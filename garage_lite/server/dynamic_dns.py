@@ -15,7 +15,7 @@ from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import RouterFinder
 from garage_lite.services.dynamic_dns.operations import DYNAMIC_DNS
-from garage_lite.web.admin.protocol.context import DYNAMIC_DNS_HEALTH, AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext
 
 if TYPE_CHECKING:
     from garage_lite.services.dynamic_dns.service import DynamicDns
@@ -51,5 +51,4 @@ def add_dynamic_dns(
 
     node.buckets.hosts.name_sources.append(names)
     admin.services.add(DYNAMIC_DNS, service)
-    admin.services.add(DYNAMIC_DNS_HEALTH, service)
     return service.running(lambda loaded: loaded.stop())

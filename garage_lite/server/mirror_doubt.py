@@ -10,7 +10,8 @@ from typing import Final
 from blake3 import blake3
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import BLOCKS_MISSING, METADATA_DAMAGED
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.node import Node
 from garage_lite.services.backup.history import RESTORED_STATE
@@ -29,7 +30,7 @@ _LOSS: Final = (
     " what you need from the mirror first with `garage-lite import`, then run"
     " `garage-lite loss accept --yes`."
 )
-_DAMAGE: Final = (ConditionKind.METADATA_DAMAGED, ConditionKind.BLOCKS_MISSING)
+_DAMAGE: Final = (METADATA_DAMAGED, BLOCKS_MISSING)
 """The conditions with which a release without a record of losses reports one."""
 
 

@@ -16,7 +16,7 @@ from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
 from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
 from garage_lite.services.transfer.importing.operations import IMPORTS
-from garage_lite.web.admin.protocol.context import IMPORT_OUTAGE, AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext
 
 if TYPE_CHECKING:
     from garage_lite.services.transfer.importing.service import Imports
@@ -36,7 +36,6 @@ def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[
 
     imports = Lazy(load, lambda: files.exists(directory), saves_alone=True)
     admin.services.add(IMPORTS, imports)
-    admin.services.add(IMPORT_OUTAGE, lambda: imports.loaded.outage() if imports.loaded else None)
     return imports.running(
         lambda service: service.stop(), lambda: files.exists(f"{directory}/{CREDENTIALS}.json")
     )

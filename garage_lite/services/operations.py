@@ -1,4 +1,7 @@
-"""The table of all Admin API operations, collected from the modules that declare them."""
+"""The table of all Admin API operations, collected from the modules that declare them.
+
+Importing these modules also declares the services' health conditions (core/health/kinds.py).
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from garage_lite.web.admin.protocol.operation import AdminOperation
 _MODULES: Final = (
     "services.alerts.operations",
     "services.auto_update.operations",
+    "services.backup.api.conditions",
     "services.backup.api.file_operations",
     "services.backup.api.operations",
     "services.backup.api.space_operations",

@@ -10,8 +10,9 @@ import pytest_asyncio
 from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.outages import CRASHES_MAX, Phase
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import BLOCKS_DAMAGED, METADATA_FAILED
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.system import SystemClock
 from tests.disks.faulty_files import FaultyFiles
@@ -47,7 +48,7 @@ class Box:
         return [(each["kind"], each["turn"]) for each in events]
 
     def recorded(self):
-        return [(e.about.kind.value, e.turn.value) for e in self.alerts.dispatcher.unrecorded()]
+        return [(e.about.kind.name, e.turn.value) for e in self.alerts.dispatcher.unrecorded()]
 
 
 @pytest_asyncio.fixture
@@ -110,7 +111,7 @@ async def test_a_crash_loop_is_told_before_the_next_start(box):
 
 @pytest.mark.parametrize(("minutes_ago", "alerts"), [(1, 1), (60, 3)])
 async def test_an_outage_that_a_disk_alert_explains_is_only_recorded(box, minutes_ago, alerts):
-    about = HealthCondition(ConditionKind.METADATA_FAILED, "ab" * 32)
+    about = HealthCondition(METADATA_FAILED, "ab" * 32)
     event = HealthEvent(SystemClock().now_ms() - minutes_ago * 60_000, Transition.BEGUN, about)
     box.alerts.dispatcher.add(announce=[event], record=[event])
     await box.alerts.flush()
@@ -123,7 +124,7 @@ async def test_an_outage_that_a_disk_alert_explains_is_only_recorded(box, minute
 
 async def test_a_message_is_retried_by_the_next_process(box):
     box.hook.status = 503
-    await box.alerts.tell(ConditionKind.BLOCKS_DAMAGED, count=2)
+    await box.alerts.tell(BLOCKS_DAMAGED, count=2)
     await box.spend(0, Phase.STARTING)
     box.hook.status, box.hook.got = 200, []
     await box.start()

@@ -10,6 +10,7 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.cli.local import doctor
 from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, seal
 from garage_lite.system import SystemEntropy
 from tests.cli.conftest import Cli, FakeNode
@@ -27,6 +28,27 @@ def test_events(node: FakeNode, cli: Cli) -> None:
     )
     node.answers["ListClusterEvents"] = [{**OFF, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
     assert "attic is back online or no longer has a role." in cli("events")[1]
+
+
+def test_the_events_of_a_released_node_get_the_texts_of_their_services(node: FakeNode, cli: Cli):
+    def released(parameters: Any) -> Any:
+        if parameters:
+            raise PeerFailed("InvalidRequest", "the request has unknown fields: details", 400)
+        off = {"kind": "backup_failed", "detail": {"name": "attic", "turnedOff": True}}
+        return [{**OFF, **off, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
+
+    node.answers["ListClusterEvents"] = released
+    assert "The scheduled backup of attic was turned off." in cli("events")[1]
+
+
+def test_troubles_show_a_kind_of_a_newer_node_and_the_known_actions(node: FakeNode, cli: Cli):
+    offered = (("newer", None), ("remove_node", "newer"), ("add_node", None))
+    actions = [{"name": name, "by": None, "refusal": why} for name, why in offered]
+    trouble = {**OFF, "kind": "newer", "topic": "newer", "actions": actions}
+    node.answers["ListClusterTroubles"] = {"troubles": [trouble], "notices": []}
+    node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 0}
+    sentence = "attic reports a problem that only a newer version can describe: “newer”."
+    assert cli("troubles") == (1, f"{sentence}\n  - Add a node or a disk.\n", "")
 
 
 def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) -> None:

@@ -79,7 +79,7 @@ class Machine(SimBox):
         return self.handlers[operation](**request.arguments)
 
     async def tell(self, kind, path, reason, attempt, limit):
-        self.told.append((kind.value, path, attempt))
+        self.told.append((kind.name, path, attempt))
 
     def restart_now(self):
         self.restarts += self.is_supervised

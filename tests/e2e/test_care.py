@@ -159,6 +159,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     ]
     trouble = {
         "kind": "metadata_failed",
+        "topic": "metadata_failed",
         "node": "ab" * 32,
         "detail": {"name": "old-pi", "reason": "Input/output error"},
         "since": "2026-01-01T00:00:00Z",
@@ -171,7 +172,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     def answer(route: Route) -> None:
         route.fulfill(json={**real, "safety": safety, "troubles": [trouble]})
 
-    page.route("**/v2/ListClusterTroubles", answer)
+    page.route("**/v2/ListClusterTroubles*", answer)
     page.goto(f"{node.url}/#/overview")
     expect(
         page.get_by_role("heading", name="The metadata disk of old-pi has failed.")
@@ -278,7 +279,7 @@ def test_no_copies_are_promised_that_are_still_being_made(
     found = client.ask("GET", "/v2/ListClusterTroubles")
     found["notices"] = [{"kind": "copying", "names": ["attic"]}]
     found["durability"] |= {"survival": "reads_and_writes", "copies": 3, "places": 3}
-    page.route("**/v2/ListClusterTroubles", lambda route: route.fulfill(json=found))
+    page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=found))
     page.goto(f"{node.url}/#/")
     said = page.get_by_role("status").filter(has_text="Running, and still copying data")
     expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)

@@ -62,11 +62,17 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     seen.tolerated = ["500 (Internal"]
     held: list[Route] = []
     current = node.asked("ListClusterTroubles")
-    problem = {"kind": "disk_failing", "node": "ab", "since": "2026-01-01T00:00:00Z", "actions": []}
+    problem = {
+        "kind": "disk_failing",
+        "topic": "disk_failing",
+        "node": "ab",
+        "since": "2026-01-01T00:00:00Z",
+        "actions": [],
+    }
     current["troubles"] = [problem | {"detail": {"name": "attic", "path": "/mnt/old"}}]
-    page.route("**/v2/ListClusterTroubles", lambda route: route.fulfill(json=current))
+    page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))
     page.route(STATISTICS, lambda route: held.append(route))
-    page.route("**/v2/ListClusterEvents", lambda route: None)
+    page.route("**/v2/ListClusterEvents*", lambda route: None)
     page.goto(node.url)
     expect(page.locator(".health h3")).to_contain_text("/mnt/old")
     expect(page.get_by_role("link", name="Manage nodes")).to_be_visible()

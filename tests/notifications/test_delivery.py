@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
 
-from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from garage_lite.core.health.conditions import conditions
+from garage_lite.core.health.kinds import DECLARED
 from garage_lite.core.tasks import in_background
 from garage_lite.core.workers import notifications
 from garage_lite.services.alerts import webhook
 from garage_lite.services.notifications.sender import deliver_events
 from garage_lite.web.admin.handlers.health_probes import observe
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
+from tests.core.health.services import observing
 from tests.notifications.receiver import receiver
 from tests.notifications.targets import connect, delete, hook, keys_of
 from tests.waiting import until_async
@@ -129,19 +132,20 @@ async def test_a_delivery_times_out(node, hook, monkeypatch):
 async def test_deleting_a_target_drops_its_events_and_raises_an_alert(node, hook):
     hook.status = 500
     await delete(node, "hook", "a", "b")
-    assert (await observe(node.context)).notification_lags[0][0] == "hook"
+    assert node.context.storage.events.status()[0].target == "hook"
     assert "in use" in (await node.refused("DeleteNotificationTarget", {"name": "hook"})).message
     bucket = node.context.catalog.resolve("hook").id.hex()
     await node.do("RemoveNotificationRule", {"bucketId": bucket, "id": "r"})
     await node.do("DeleteNotificationTarget", {"name": "hook"})
     await until_async(lambda: not node.context.storage.events.state().spans)
     found = {each.kind: each.detail for each in conditions(await observe(node.context))}
-    assert found[ConditionKind.NOTIFICATIONS_DROPPED]["count"] == 2
+    assert found[DECLARED["notifications_dropped"]]["count"] == 2
 
 
 def test_only_late_queues_raise_an_alert():
-    (late,) = conditions(Observations("a", 1, (), notification_lags=(("new", 299), ("old", 300))))
-    assert (late.kind, late.detail["targets"]) == (ConditionKind.NOTIFICATIONS_LATE, "old")
+    queues = [SimpleNamespace(target=t, lag_seconds=s) for t, s in (("new", 299), ("old", 300))]
+    (late,) = conditions(observing(queues=queues))
+    assert (late.kind, late.detail["targets"]) == (DECLARED["notifications_late"], "old")
 
 
 async def test_secrets_are_not_returned_and_bad_targets_change_nothing(node, hook):

@@ -4,9 +4,10 @@ import subprocess
 import sys
 
 from garage_lite.core.health.backups import INCOMPLETE, BackupRecord, FailedRun
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import METADATA_FAILED
 from garage_lite.core.health.disks import DiskEvent, DiskHealth, advance
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.text.coded import with_code
 from garage_lite.core.wire.mux import pack_error
 from tests.release.released_code import released_tree
@@ -36,7 +37,7 @@ if module := find("class DiskHealth:"):
 
 
 def test_a_release_reads_the_text(released_tree):
-    about = HealthCondition(ConditionKind.METADATA_FAILED, "ab", {"reason": MESSAGE})
+    about = HealthCondition(METADATA_FAILED, "ab", {"reason": MESSAGE})
     backups = BackupRecord().scheduled("/usb", 3600, 0).failed("/usb", FailedRun(1, MESSAGE))
     stored = (
         pack_error("BackupFailed", MESSAGE),

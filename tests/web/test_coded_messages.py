@@ -8,9 +8,10 @@ from pathlib import Path
 
 import garage_lite
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition, read_events
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.text.coded import coded, with_code
+from garage_lite.services.backup.api.conditions import BACKUP_FAILED
 from garage_lite.web.admin.handlers.event_messages import message_of
 from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.i18n import translate
@@ -78,7 +79,7 @@ def test_other_values_of_another_release_leave_the_text_as_it_is():
 
 
 def test_a_stored_event_is_translated_by_its_code_in_an_alert():
-    about = HealthCondition(ConditionKind.BACKUP_FAILED, "ab", {"reason": REWORDED})
+    about = HealthCondition(BACKUP_FAILED, "ab", {"reason": REWORDED})
     stored = json.dumps([HealthEvent(1, Transition.BEGUN, about).pack()])
     (event,) = read_events(json.loads(stored))
     assert "La requête dépasse" in message_of(event, "fr", "").text

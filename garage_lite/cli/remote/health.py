@@ -6,19 +6,25 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Container
+from importlib import import_module
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.shell.context import Api, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.file_systems import Risk
+from garage_lite.core.health.kinds import HealthCondition, kind_named
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.text.normalize import printable
-from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.api import Operation, Response, ops
 from garage_lite.web.admin.handlers.durability import file_system_text, zone_warning_text
-from garage_lite.web.admin.handlers.event_messages import notice_text, objects_text, sentence_of
-from garage_lite.web.i18n import translate
+from garage_lite.web.admin.handlers.event_messages import (
+    notice_text,
+    objects_text,
+    sentence_of,
+    text_key,
+)
+from garage_lite.web.i18n import texts, translate
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
@@ -26,14 +32,25 @@ if TYPE_CHECKING:
         ClusterTrouble,
         GetClusterHealthResponse,
         ListClusterTroublesResponse,
+        ProblemParameters,
         TroubleAction,
     )
 
 LANGUAGE = "en"
 
 
+async def with_details(api: Api, operation: Operation[ProblemParameters, Response]) -> Response:
+    """List the problems or the events, also those of kinds that released commands do not get."""
+    try:
+        return await api.call(operation({"details": True}))
+    except CommandFailed as error:
+        if "unknown fields: details" not in str(error):  # the refusal of 0.3.0 and older
+            raise
+        return await api.call(operation({}))
+
+
 async def events(context: Context, api: Api) -> None:
-    found = await api.call(ops.ListClusterEvents())
+    found = await with_details(api, ops.ListClusterEvents)
     context.json.show(found)
     if not found:
         print("No events have been recorded. For the current state, run `garage-lite troubles`.")
@@ -47,7 +64,7 @@ async def troubles(context: Context, api: Api) -> int:
     """Print the current problems with their remedies, and the notices. The exit code is 1 if there
     are any."""
     found, health = (
-        await api.call(ops.ListClusterTroubles()),
+        await with_details(api, ops.ListClusterTroubles),
         await api.call(ops.GetClusterHealth()),
     )
     context.json.show({"troubles": found, "health": health})
@@ -68,7 +85,7 @@ async def troubles(context: Context, api: Api) -> int:
             f"{'works' if safety['writable'] else fails}.\n"
         )
     paragraphs = [
-        "\n".join([*_description(each), *map(_advice, each["actions"])])
+        "\n".join([*_description(each), *filter(None, map(_advice, each["actions"]))])
         for each in found["troubles"]
     ]
     print("\n\n".join([*paragraphs, *remarks]))
@@ -114,8 +131,10 @@ def _remarks(found: ListClusterTroublesResponse, without: Container[str] = ()) -
 
 
 def _sentence(found: ClusterEvent | ClusterTrouble, turn: Transition = Transition.BEGUN) -> str:
-    about = HealthCondition(ConditionKind(found["kind"]), found["node"], dict(found["detail"]))
-    return printable(sentence_of(HealthEvent(0, turn, about), LANGUAGE))
+    if "topic" not in found:  # The node is older, so the services' declarations have to name it.
+        import_module("garage_lite.services.operations")
+    about = HealthCondition(kind_named(found["kind"]), found["node"], dict(found["detail"]))
+    return printable(sentence_of(HealthEvent(0, turn, about), LANGUAGE, found.get("topic")))
 
 
 def _with_objects(event: ClusterEvent) -> str:
@@ -130,15 +149,19 @@ def _description(problem: ClusterTrouble) -> list[str]:
         lines.append(printable(translate(LANGUAGE, "offline.long", **problem["detail"])))
         lines.append(translate(LANGUAGE, "offline.long_remedy"))
     if "objects" in problem["detail"]:
-        lines.append(translate(LANGUAGE, f"alert.{problem['kind']}.safe"))
+        lines.append(translate(LANGUAGE, text_key(problem["kind"], "safe")))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
     return lines
 
 
-def _advice(action: TroubleAction) -> str:
-    text = translate(LANGUAGE, f"action.{action['name']}", by=action["by"] or "")
-    if action["refusal"] is not None:
-        text += f" Not now: {translate(LANGUAGE, 'refusal.' + action['refusal'])}"
+def _advice(action: TroubleAction) -> str | None:
+    """Return None for an action or a refusal that only a newer node knows."""
+    key, refusal = f"action.{action['name']}", action["refusal"] and f"refusal.{action['refusal']}"
+    if key not in texts(LANGUAGE) or (refusal and refusal not in texts(LANGUAGE)):
+        return None
+    text = translate(LANGUAGE, key, by=action["by"] or "")
+    if refusal:
+        text += f" Not now: {translate(LANGUAGE, refusal)}"
     return f"  - {printable(text)}"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.remote.health import print_warnings, summary_lines
+from garage_lite.cli.remote.health import print_warnings, summary_lines, with_details
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_id
@@ -85,7 +85,7 @@ async def status(context: Context, api: Api) -> None:
 async def _troubles(api: Api) -> ListClusterTroublesResponse | None:
     """Return the cluster's problems, or None if that fails. The list of nodes is still useful."""
     try:
-        return await api.call(ops.ListClusterTroubles())
+        return await with_details(api, ops.ListClusterTroubles)
     except CommandFailed as error:
         print(f"The health check failed: {printable_lines(str(error))}", file=sys.stderr)
         return None

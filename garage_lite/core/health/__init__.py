@@ -1,7 +1,8 @@
 """Health monitoring logic, which turns a node's observations into conditions, events and remedies.
 It does no I/O.
 
-    conditions    derives the current conditions from observations
+    kinds         how a kind of condition is declared
+    conditions    the kinds of the node and the cluster, and the rules that find them
     disks         the state machine of one disk
     smart         what a SMART report means, and when a drive is read
     events        records the start and end of each condition once
@@ -9,5 +10,5 @@ It does no I/O.
     notices       states that raise no alert, such as a node that is still copying
     file_systems  the file systems on which a power cut can lose acknowledged writes
     backups       the record of a node's backups, and when one is due or overdue
-    remedies      the actions that are offered for each condition
+    remedies      the form of an action, and the actions that change the layout
 """

@@ -13,19 +13,16 @@ from enum import Enum
 from typing import Any, Final
 
 from garage_lite.core.health.conditions import (
-    BACKUP_KINDS,
-    DISK_KINDS,
+    BLOCKS_MISSING,
+    DISK_FAILING,
+    DISK_READ_ONLY,
     IS_BACK,
     IS_RETIRED,
-    MOMENTARY,
-    REFUSES_WRITES,
-    REPORTER_KINDS,
-    TURNED_OFF,
-    ConditionKind,
-    HealthCondition,
+    NODE_OFF,
     Observations,
 )
-from garage_lite.core.health.disks import Cause, DiskRole, DiskState
+from garage_lite.core.health.disks import Cause, DiskState
+from garage_lite.core.health.kinds import REFUSES_WRITES, TURNED_OFF, HealthCondition, kind_named
 from garage_lite.core.text.coded import pack_codes, unpack_codes
 from garage_lite.core.text.released import received
 
@@ -56,7 +53,7 @@ class HealthEvent:
     def pack(self) -> list[Any]:
         """Return the event in its stored form."""
         about = self.about
-        return [self.at_ms, self.turn.value, about.kind.value, about.node, pack_codes(about.detail)]
+        return [self.at_ms, self.turn.value, about.kind.name, about.node, pack_codes(about.detail)]
 
 
 def read_detail(stored: Mapping[str, Any]) -> dict[str, Any]:
@@ -68,13 +65,14 @@ def read_detail(stored: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def read_events(stored: Any) -> list[HealthEvent]:
-    """Decode a list of `HealthEvent.pack` results, skipping entries that a newer version added."""
+    """Decode a list of `HealthEvent.pack` results. It keeps the kinds of a newer version, and skips
+    entries of another form."""
     events = []
     for each in stored if isinstance(stored, list) else []:
         match each:
             case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
                 try:
-                    about = HealthCondition(ConditionKind(kind), node, read_detail(detail))
+                    about = HealthCondition(kind_named(kind), node, read_detail(detail))
                     events.append(HealthEvent(at_ms, Transition(turn), about))
                 except ValueError:
                     continue
@@ -124,7 +122,7 @@ def without_repeats(events: Iterable[HealthEvent]) -> list[HealthEvent]:
 
 def _replaces(begun: HealthEvent, ended: HealthEvent) -> bool:
     kinds = ended.about.kind, begun.about.kind
-    is_writable = kinds == (ConditionKind.DISK_READ_ONLY, ConditionKind.DISK_FAILING)
+    is_writable = kinds == (DISK_READ_ONLY, DISK_FAILING)
     return _disk_and_time(ended) == _disk_and_time(begun) is not None and not is_writable
 
 
@@ -142,37 +140,22 @@ def to_announce(new: Sequence[HealthEvent], earlier: Sequence[HealthEvent]) -> l
     }
     found = []
     # The condition of the disk comes first, because it names the disk.
-    for event in sorted(without_repeats(new), key=_is_about_metadata):
+    for event in sorted(without_repeats(new), key=lambda event: event.about.kind.fails_metadata):
         about = event.about
         if about.is_metadata_fault:
             if about.node in silent[event.turn]:
                 continue
             silent[event.turn].add(about.node)
         known = (each for each in (*before, *after) if each.node == about.node)
-        if event.turn is Transition.ENDED or not any(_implies(each, about) for each in known):
+        is_told = any(each.kind.covers and each.kind.covers(each.detail, about) for each in known)
+        if event.turn is Transition.ENDED or not is_told:
             found.append(event)
     return found
 
 
-def _is_about_metadata(event: HealthEvent) -> bool:
-    return event.about.kind is ConditionKind.METADATA_FAILED
-
-
-def _implies(told: HealthCondition, other: HealthCondition) -> bool:
-    """Return whether the alert about one condition has the news of another of the same node."""
-    if other.kind is ConditionKind.BLOCKS_DAMAGED:
-        return told.kind is ConditionKind.DISK_FAILING
-    if other.kind is not ConditionKind.DISK_FAILING or other.detail.get("smart"):
-        return False
-    is_metadata_disk = other.detail.get("role") == DiskRole.METADATA.value
-    if told.kind is ConditionKind.BACKUP_FAILED:
-        return told.detail.get("path") == other.detail.get("path")
-    return told.kind is ConditionKind.METADATA_FAILED and is_metadata_disk
-
-
 def _disk_and_time(event: HealthEvent) -> tuple[str, Any, int] | None:
     about = event.about
-    return (about.node, about.detail.get("path"), event.at_ms) if about.kind in DISK_KINDS else None
+    return (about.node, about.detail.get("path"), event.at_ms) if about.kind.is_about_disk else None
 
 
 def new_events(
@@ -186,11 +169,7 @@ def new_events(
     present = {condition.key for condition in now}
     found = []
     for condition in now:
-        if condition.kind is ConditionKind.UPDATE_AVAILABLE:
-            told = (e.about.detail.get("version") for e in events if e.about.kind is condition.kind)
-            if condition.detail["version"] not in told:  # once for the whole cluster
-                found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
-        elif condition.kind in MOMENTARY:
+        if condition.kind.is_momentary:
             if _should_report(condition, events, now_ms):
                 found.append(HealthEvent(now_ms, Transition.NOTICED, condition))
         elif condition.key in opened:
@@ -204,8 +183,7 @@ def new_events(
             about = _for_log(seen.with_start(condition, now_ms))
             found.append(HealthEvent(now_ms, Transition.BEGUN, about))
     for key, event in opened.items():
-        about_others = event.about.kind in REPORTER_KINDS
-        is_mine = seen.is_reporter if about_others else event.about.node == seen.me
+        is_mine = seen.is_reporter if event.about.kind.is_outage else event.about.node == seen.me
         if is_mine and key not in present:
             about = _as_ended(event.about, seen)
             found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, about))
@@ -215,40 +193,31 @@ def new_events(
 def _may_pass(condition: HealthCondition, seen: Observations, now_ms: int) -> bool:
     """Return whether blocks may be missing only because of a burst of errors that just began."""
     errors = (disk.health.causes.get(Cause.IO_ERRORS) for disk in seen.disks)
-    return condition.kind is ConditionKind.BLOCKS_MISSING and any(
+    return condition.kind is BLOCKS_MISSING and any(
         0 <= now_ms - each.since_ms < BURST_MS for each in errors if each is not None
     )
 
 
 def _adds_news(condition: HealthCondition, reported: HealthCondition) -> bool:
     """Return whether an active condition must be reported again."""
-    if condition.kind is ConditionKind.SYSTEM_SUPPORT:
-        return condition.topic != reported.topic
-    if condition.kind in (ConditionKind.UPDATE_FAILED, ConditionKind.KERNEL_FAILED):
-        return condition.detail.get("version") not in (None, reported.detail.get("version"))
-    if condition.kind is ConditionKind.DISK_FAILING:
-        return condition.detail.get("smart") not in ("", reported.detail.get("smart"))
-    if condition.kind is ConditionKind.BACKUP_OVERDUE:  # It was paused, or no longer progresses.
-        cause, told = condition.detail.get("because"), reported.detail.get("because")
-        return cause != told and (cause == "paused" or told == "running")
+    if condition.kind.is_news is not None:
+        return condition.kind.is_news(condition.detail, reported.detail)
     # The names of lost objects may be found after the loss has been reported.
     return bool(condition.detail.get("objects") and not reported.detail.get("objects"))
 
 
 def _as_ended(condition: HealthCondition, seen: Observations) -> HealthCondition:
-    """Mark a removed node, disk or backup schedule, so that it is not said to work again."""
-    if condition.kind is ConditionKind.NODE_OFF:
-        is_back = any(node.id == condition.node and node.is_up for node in seen.nodes)
-        return replace(condition, detail={**condition.detail, IS_BACK: is_back})
-    if condition.kind in DISK_KINDS and "disk" in condition.detail:
+    """Mark a node, disk or job that was removed, so that it is not said to work again."""
+    kind, detail = condition.kind, dict(condition.detail)
+    if kind is NODE_OFF:
+        detail[IS_BACK] = any(node.id == condition.node and node.is_up for node in seen.nodes)
+    elif kind.is_about_disk and "disk" in detail:
         used = {disk.id for disk in seen.disks if disk.health.state is not DiskState.EMPTIED}
-        if condition.detail["disk"] not in used:
-            return replace(condition, detail={**condition.detail, IS_RETIRED: True})
-    scheduled = [each.address for each in seen.backups]
-    path = condition.detail.get("path")
-    if condition.kind not in BACKUP_KINDS or path in scheduled or (path is None and scheduled):
-        return condition
-    return replace(condition, detail={**condition.detail, TURNED_OFF: True})
+        if detail["disk"] not in used:
+            detail[IS_RETIRED] = True
+    elif kind.at_end is not None:
+        detail |= kind.at_end(seen.context, detail)
+    return replace(condition, detail=detail)
 
 
 def _for_log(condition: HealthCondition) -> HealthCondition:
@@ -266,6 +235,9 @@ def _shortened(name: str) -> str:
 
 def _should_report(condition: HealthCondition, events: Sequence[HealthEvent], now_ms: int) -> bool:
     """Return whether the condition is new, or has grown and was last reported a day ago or more."""
+    if (name := condition.kind.once_for) is not None:
+        told = (e.about.detail.get(name) for e in events if e.about.kind is condition.kind)
+        return condition.detail[name] not in told
     before = [event for event in events if event.about.key == condition.key]
     if not before:
         return True

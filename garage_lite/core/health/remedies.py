@@ -1,49 +1,17 @@
 """Remedies for health problems, as data that the console or the CLI shows and executes. No I/O.
 
-Each problem states what happened, how safe the data is, and which actions are available. An action
-lists the Admin API operations that perform it, in order, with their parameters. `"$name"` in a
-parameter is a placeholder that the user fills in. An action that is currently unavailable gives the
-reason. Removing anything is always a separate action, never a step of another.
+The declaration of a condition names its actions. This module has those that change the layout. An
+action lists the Admin API operations that perform it, in order, with their parameters. `"$name"` in
+a parameter is a placeholder that the user fills in. An action that is currently unavailable gives
+the reason. Removing anything is always a separate action, never a step of another.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Any, Final, NamedTuple
-
-from garage_lite.core.health.backups import INCOMPLETE, problem_codes
-from garage_lite.core.health.conditions import (
-    BACKUP_KINDS,
-    KIND_OF_LOSS,
-    LOSES_COPIES,
-    WENT_BACK,
-    ConditionKind,
-    HealthCondition,
-)
-from garage_lite.core.health.losses import LossKind
-from garage_lite.core.text.coded import code_of
-
-_UPDATE_ACTIONS: Final = {
-    ConditionKind.UPDATE_FAILED: "check_update",
-    ConditionKind.SYSTEM_OUTDATED: "check_update",
-    ConditionKind.KERNEL_NOT_READY: "check_update",
-    ConditionKind.KERNEL_FAILED: "await_kernel",
-    ConditionKind.RESTART_OVERDUE: "restart_for_update",
-    ConditionKind.SYSTEM_SUPPORT: "flash_new_card",
-}
-
-_EROFS: Final = "read-only file system"
-"""The system's words for that error."""
-_BACKUP_ACTIONS: Final = {
-    "backup.key_unreadable": "import_cluster_key",
-    "backup.own_loss": "backup_after_loss",
-    "backup.member_loss": "backup_after_loss",
-    "backup.too_few_nodes": "backup_with_all_nodes",
-    "backup.blocks_unreachable": "backup_with_all_nodes",
-}
-"""The remedy for each problem of an incomplete backup. The first that applies is offered."""
+from typing import Any, NamedTuple
 
 
 class AdminCall(NamedTuple):
@@ -69,6 +37,7 @@ class UnavailableReason(Enum):
 @dataclass(frozen=True, slots=True)
 class RemedyAction:
     name: str
+    """Its text is `action.NAME`."""
     calls: tuple[AdminCall, ...] = ()
     """Empty for a manual action, which is explained by its text."""
     asks_for: tuple[str, ...] = ()
@@ -76,6 +45,8 @@ class RemedyAction:
     refusal: UnavailableReason | None = None
     is_final: bool = False
     """Whether the action is irreversible."""
+    page: str | None = None
+    """The console's page for a manual action, such as "settings/alerts"."""
 
 
 class Safety(NamedTuple):
@@ -124,149 +95,15 @@ class Situation:
     owners see the same outage, and two sides that each go on alone would be two clusters."""
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
-    condition: HealthCondition
-    since_ms: int
-    safety: Safety
-    actions: tuple[RemedyAction, ...] = field(default=())
-
-
-def problems_of(
-    open_now: Sequence[tuple[HealthCondition, int]], situation: Situation
-) -> list[Problem]:
-    """Return a problem with its remedies for each active condition, given with its start time."""
-    return [
-        Problem(each, since_ms, situation.safety, (*_actions(each, situation), *_after_loss(each)))
-        for each, since_ms in open_now
-    ]
-
-
-def _after_loss(condition: HealthCondition) -> Iterator[RemedyAction]:
-    """Yield the ways to get lost objects back, and the action that accepts their loss."""
-    if condition.detail.get("keepsBlocks"):
-        yield RemedyAction("accept_for_space")
-    kind = next((k.value for k, shown in KIND_OF_LOSS.items() if shown is condition.kind), None)
-    # Missing blocks and damaged metadata are also reported while they are no unaccepted loss.
-    if kind is None or (condition.kind in LOSES_COPIES and "loss" not in condition.detail):
-        return
-    accept = (AdminCall("AcceptLosses", {"node": condition.node, "body": {"kinds": [kind]}}),)
-    if kind == LossKind.REPAIRED.value:
-        yield RemedyAction("check_disk")
-        yield RemedyAction("acknowledge", accept)
-        return
-    yield RemedyAction("recover_from_backup")
-    if kind == LossKind.MISSING_BLOCKS.value:
-        yield RemedyAction("accept_missing", accept, is_final=True)
+def for_offline_node(
+    node: str, situation: Situation, *, is_blocking: bool
+) -> Iterator[RemedyAction]:
+    """Yield the remedies for a node that is down, or for the layout change that it blocks."""
+    if node in situation.cut_off:
+        yield _new_address(node)
     else:
-        yield RemedyAction("upload_again")
-        yield RemedyAction("accept_loss", accept, is_final=True)
-
-
-def _actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
-    if minutes := condition.detail.get("freeingMinutes"):
-        yield RemedyAction("wait_for_space" if minutes == 1 else "wait_longer_for_space")
-    match condition.kind:
-        case ConditionKind.NODE_OFF | ConditionKind.LAYOUT_STUCK if (
-            condition.node in situation.cut_off
-        ):
-            yield _new_address(condition.node)
-        case ConditionKind.NODE_OFF:
-            yield from _node_off(condition.node, _ignoring_running_change(situation))
-        case ConditionKind.LAYOUT_STUCK:
-            yield from _layout_stuck(condition.node, _ignoring_running_change(situation))
-        case ConditionKind.DISK_FAILED | ConditionKind.DISK_FAILING | ConditionKind.DISK_READ_ONLY:
-            yield from _disk_actions(condition, situation)
-        case ConditionKind.NO_INODES:
-            yield RemedyAction("free_inodes")
-        case ConditionKind.METADATA_FAILED:
-            reason = condition.detail.get("reason", "")
-            is_read_only = code_of(reason) == "metadata.read_only" or _EROFS in reason.lower()
-            yield RemedyAction("check_mount" if is_read_only else "restart")
-            yield RemedyAction("replace_disk")
-            yield _restoration(situation)
-            if len(situation.roles) > 1:  # A new node needs another one to get its data from.
-                yield from _replacements(condition.node, situation)
-        case ConditionKind.METADATA_DAMAGED:
-            yield RemedyAction("doctor")
-        case ConditionKind.OBJECTS_UNREADABLE:
-            yield RemedyAction("recover_from_backup")
-            yield RemedyAction("replace_or_delete")
-        case ConditionKind.BLOCKS_MISSING:
-            yield RemedyAction("bring_back")
-            yield RemedyAction("see_hurt_files")
-            yield RemedyAction("store_again")
-        case ConditionKind.DISK_LOW | ConditionKind.DISK_FULL:
-            yield RemedyAction("see_buckets")
-            yield RemedyAction("set_quota")
-            yield RemedyAction("expire_old")
-            yield RemedyAction("add_node")
-        case kind if kind in BACKUP_KINDS:
-            yield RemedyAction(_backup_action(condition))
-        case ConditionKind.UNDERVOLTAGE:
-            yield RemedyAction("replace_power_supply")
-        case ConditionKind.MIRROR_BEHIND:
-            yield RemedyAction("check_mirror")
-        case ConditionKind.HTTPS_FAILED:
-            yield RemedyAction("check_domain")
-        case kind if kind in _UPDATE_ACTIONS:
-            yield RemedyAction(_UPDATE_ACTIONS[kind])
-        case kind if kind in _OUTSIDE_ACTIONS:
-            yield RemedyAction(_OUTSIDE_ACTIONS[kind])
-        case ConditionKind.START_FAILED | ConditionKind.START_SLOW:
-            yield RemedyAction("check_box")
-        case ConditionKind.NODE_CRASHING | ConditionKind.NODE_STALLED:
-            yield RemedyAction("check_box")
-        case ConditionKind.LIMIT_NEAR | ConditionKind.LIMIT_REACHED:
-            yield RemedyAction("raise_limit")
-            yield RemedyAction("see_buckets")
-            yield RemedyAction("expire_old")
-        case ConditionKind.NOTIFICATIONS_LATE | ConditionKind.NOTIFICATIONS_DROPPED:
-            yield RemedyAction("check_target")
-        case ConditionKind.CLUSTER_KEY_UNSAVED:
-            yield RemedyAction("save_cluster_key")
-        case ConditionKind.CLUSTER_KEY_MISSING:
-            yield RemedyAction("import_cluster_key")
-        case ConditionKind.CLUSTER_KEY_FILE:
-            yield RemedyAction("repair_key_file")
-        case ConditionKind.CLOCK_WRONG:
-            yield RemedyAction("check_clock" if condition.detail.get(WENT_BACK) else "set_clock")
-
-
-_OUTSIDE_ACTIONS: Final = {
-    ConditionKind.DYNAMIC_DNS_FAILED: "check_dynamic_dns",
-    ConditionKind.ROUTER_PORT_CLOSED: "check_router_port",
-    ConditionKind.IMPORT_WAITING: "check_import",
-    ConditionKind.WEBHOOK_FAILED: "check_webhook",
-    ConditionKind.MAIL_FAILED: "check_mail",
-    ConditionKind.HEARTBEAT_FAILED: "check_heartbeat",
-}
-
-
-def _disk_actions(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
-    if condition.kind is ConditionKind.DISK_FAILING:
-        is_backup = condition.detail.get("role") == "backup"
-        yield RemedyAction("replace_backup_disk" if is_backup else "replace_disk")
-        if is_backup and not condition.detail.get("smart"):
-            yield RemedyAction("verify_backup_disk")
-        body = {"disk": condition.detail.get("disk", "")}
-        call = AdminCall("AcknowledgeDisk", {"node": condition.node, "body": body})
-        yield RemedyAction("acknowledge_disk", (call,))
-    elif condition.kind is ConditionKind.DISK_READ_ONLY:
-        if not condition.detail.get("reason"):
-            yield RemedyAction("check_permissions")
-        is_data = condition.detail.get("role") == "data"
-        yield RemedyAction("check_data_mount" if is_data else "check_mount")
-        yield RemedyAction("replace_disk")
-    else:
-        yield RemedyAction("restart" if "state" not in condition.detail else "check_cable")
-        yield RemedyAction("replace_disk")
-        if situation.safety.copies > 1:
-            body = {"repairType": "blocks"}
-            call = AdminCall("LaunchRepairOperation", {"node": condition.node, "body": body})
-            yield RemedyAction("fetch_blocks", (call,))
-        else:
-            yield RemedyAction("restore_backup")
+        remedy = _layout_stuck if is_blocking else _node_off
+        yield from remedy(node, _ignoring_running_change(situation))
 
 
 def _ignoring_running_change(situation: Situation) -> Situation:
@@ -283,9 +120,9 @@ def _node_off(node: str, situation: Situation) -> Iterator[RemedyAction]:
     yield _new_address(node)
     stores = any(role.node == node and role.capacity is not None for role in situation.roles)
     if stores:
-        yield _restoration(situation)
+        yield restoration(situation)
     shrinking = _shrinking(situation) if stores else ()
-    changes = (*_replacements(node, situation), *_removal(node, situation), *shrinking)
+    changes = (*replacements(node, situation), *_removal(node, situation), *shrinking)
     for action in () if situation.cut_off else changes:
         if stores and not situation.safety.least and action.refusal is None:
             yield replace(action, calls=(), refusal=UnavailableReason.LAST_COPY)
@@ -299,7 +136,7 @@ def _new_address(node: str) -> RemedyAction:
     return RemedyAction("new_address", (call,), asks_for=("address",))
 
 
-def _restoration(situation: Situation) -> RemedyAction:
+def restoration(situation: Situation) -> RemedyAction:
     """Return the way to rebuild a node. A recovery kit helps only if other nodes have copies."""
     return RemedyAction("restore_kit" if situation.safety.copies > 1 else "restore_backup")
 
@@ -329,7 +166,7 @@ def _shrinking(situation: Situation) -> Iterator[RemedyAction]:
         yield _layout_change("fewer_copies", changes, situation, None)
 
 
-def _replacements(node: str, situation: Situation) -> Iterator[RemedyAction]:
+def replacements(node: str, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the actions that give this node's role, zone and capacity to another node."""
     old = next((role for role in situation.roles if role.node == node), None)
     if old is None:
@@ -384,19 +221,3 @@ def _layout_stuck(node: str, situation: Situation) -> Iterator[RemedyAction]:
         body = {"version": situation.layout_version, "allowMissingData": allow}
         call = AdminCall("ClusterLayoutSkipDeadNodes", body)
         yield RemedyAction("give_up_data" if allow else "skip_dead", (call,), is_final=True)
-
-
-def _backup_action(condition: HealthCondition) -> str:
-    if condition.kind is ConditionKind.BACKUP_PASSPHRASE_UNCONFIRMED:
-        return "confirm_passphrase"
-    if condition.kind is ConditionKind.BACKUP_HISTORY_DAMAGED:
-        return "see_damaged_generations"
-    if cause := condition.detail.get("because"):
-        return "resume_backup" if cause == "paused" else "follow_backup"
-    if code_of(reason := condition.detail.get("reason", "")) == INCOMPLETE:
-        found = (
-            action for code, action in _BACKUP_ACTIONS.items() if code in problem_codes(reason)
-        )
-        return next(found, "backup_after_repair")
-    is_folder = condition.detail.get("path", "/").startswith("/")
-    return "check_backup" if is_folder else "check_offsite_backup"

@@ -16,8 +16,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from garage_lite.core.health.conditions import ConditionKind
 from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
+from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.records import pack
 from garage_lite.services.alerts.destinations import CHANNELS, Destinations
@@ -35,7 +35,10 @@ CHANNELS_NAME: Final = "alert-channels.json"
 SAVE_SECONDS: Final = 2.0
 """How long a caller waits for the files, whose disk may hang."""
 _SAVE_RETRY_SECONDS: Final = 30
-FAILURE_KINDS: Final = {"webhook": ConditionKind.WEBHOOK_FAILED, "mail": ConditionKind.MAIL_FAILED}
+FAILURE_KINDS: Final = {
+    "webhook": ConditionKind("webhook_failed", "check_webhook", "settings/alerts"),
+    "mail": ConditionKind("mail_failed", "check_mail", "settings/alerts"),
+}
 
 
 class Dispatcher:

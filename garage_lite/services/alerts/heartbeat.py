@@ -12,10 +12,14 @@ import asyncio
 import logging
 from typing import Final
 
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.disks import UNAVAILABLE, DiskRole
 from garage_lite.core.health.events import still_open
-from garage_lite.services.alerts.operations import HEARTBEAT_SECONDS, heartbeat_sender
+from garage_lite.core.health.kinds import HealthCondition
+from garage_lite.services.alerts.operations import (
+    HEARTBEAT_FAILED,
+    HEARTBEAT_SECONDS,
+    heartbeat_sender,
+)
 from garage_lite.services.alerts.threads import OnDemandThread
 from garage_lite.services.alerts.webhook import MessageRejected, NotSent, ping
 from garage_lite.web.admin.handlers.event_log import EventLog
@@ -44,7 +48,7 @@ class Heartbeat:
         if not is_new:
             self._due_us += HEARTBEAT_SECONDS * 1_000_000
             me = context.facts.node.hex()
-            key = HealthCondition(ConditionKind.HEARTBEAT_FAILED, me).key
+            key = HealthCondition(HEARTBEAT_FAILED, me).key
             if begun := still_open(EventLog(context.settings, me).events()).get(key):
                 self.problem = begun.about.detail.get("reason")
 

@@ -12,15 +12,17 @@ import asyncio
 import logging
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.conditions import AWAY_SECONDS, ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import AWAY_SECONDS
 from garage_lite.core.health.events import still_open
+from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.ids import NodeId
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.coded import coded, shortened
 from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
 from garage_lite.services.alerts.dispatcher import DISPATCHER, FAILURE_KINDS
 from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent, ping
@@ -49,6 +51,9 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 HEARTBEAT_SECONDS: Final = 60
+HEARTBEAT_FAILED: Final = ConditionKind("heartbeat_failed", "check_heartbeat", "settings/alerts")
+ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
+"""Returns the condition and the reason of each failing way to reach the owner."""
 HEARTBEAT_OUTCOME: Final[ServiceKey[Callable[[str, NotSent | None], None]]] = ServiceKey()
 """Tells the running heartbeat the outcome of a test of this URL."""
 RECEIVERS_MAX: Final = 10
@@ -217,9 +222,9 @@ def _heartbeat_json(context: AdminContext) -> AlertHeartbeat | None:
     if (url := heartbeat_url(context)) is None:
         return None
     sender = heartbeat_sender(context)
-    error = dict(context.alert_failures()).get(ConditionKind.HEARTBEAT_FAILED)
+    error = _failure(context, HEARTBEAT_FAILED)
     if sender != context.facts.node:
-        key = HealthCondition(ConditionKind.HEARTBEAT_FAILED, sender.hex()).key
+        key = HealthCondition(HEARTBEAT_FAILED, sender.hex()).key
         begun = still_open(EventLog(context.settings, sender.hex()).events()).get(key)
         error = None if begun is None else begun.about.detail.get("reason")
     return {
@@ -304,3 +309,17 @@ def _mail(request: AlertMailRequest, before: dict[str, Any]) -> dict[str, Any]:
         **{"host": host, "port": port, "security": security, "user": user},
         **{"password": password or "", "sender": sender, "to": to},
     }
+
+
+def _failure(context: AdminContext, kind: ConditionKind) -> str | None:
+    failures = context.services.find(ALERT_FAILURES)
+    return None if failures is None else dict(failures()).get(kind)
+
+
+def _failing(kind: ConditionKind, context: AdminContext, is_reported: bool) -> Details:
+    if reason := _failure(context, kind):
+        yield {"reason": shortened(reason, 400)}
+
+
+for _kind in (*FAILURE_KINDS.values(), HEARTBEAT_FAILED):
+    finds(_kind)(partial(_failing, _kind))

@@ -8,11 +8,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.core.health.conditions import ConditionKind
+from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
-from garage_lite.services.alerts.operations import HEARTBEAT_OUTCOME, destinations, heartbeat_url
+from garage_lite.services.alerts.operations import (
+    ALERT_FAILURES,
+    HEARTBEAT_FAILED,
+    HEARTBEAT_OUTCOME,
+    destinations,
+    heartbeat_url,
+)
 from garage_lite.services.alerts.webhook import NotSent
-from garage_lite.web.admin.protocol.context import ALERT_FAILURES, AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext
 
 if TYPE_CHECKING:
     from garage_lite.services.alerts.heartbeat import Heartbeat
@@ -37,7 +43,7 @@ class AlertService:
     def failures(self) -> list[tuple[ConditionKind, str]]:
         found, heartbeat = self._dispatcher.failures(), self.heartbeat
         if heartbeat and heartbeat.url == heartbeat_url(self._context) and heartbeat.problem:
-            found.append((ConditionKind.HEARTBEAT_FAILED, heartbeat.problem))
+            found.append((HEARTBEAT_FAILED, heartbeat.problem))
         return found
 
     async def run(self, check_now: Callable[[], None]) -> None:

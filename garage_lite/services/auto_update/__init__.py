@@ -8,5 +8,5 @@ checker     reads the list of releases, and remembers the newest
 failures    what is remembered of failed checks and installations
 cluster     asks the nodes whether this one may restart
 service     the scheduled jobs
-operations  the admin operations
+operations  the admin operations and the health conditions, also for a flashed box's system
 """

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from garage_lite.core.health.conditions import ConditionKind
+from garage_lite.core.health.conditions import CLOCK_WRONG
 from garage_lite.core.ids import NodeId
 from garage_lite.services.auto_update.operations import get_status
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
@@ -43,7 +43,7 @@ async def reason_to_wait(
         return Wait.OTHER_UPDATE
     if peers := sorted(nodes - {context.facts.node}):
         state = await cluster_state(context, ask_peers=True)
-        if any(each.kind is ConditionKind.CLOCK_WRONG for each, _ in state.problems):
+        if any(each.kind is CLOCK_WRONG for each, _ in state.problems):
             return Wait.CLOCK
         has_fault = any(each.is_fault or each.fails_writes for each, _ in state.problems)
         if has_fault or state.notices or health(context).status != "healthy":

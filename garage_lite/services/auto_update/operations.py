@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from garage_lite import __version__
 from garage_lite.core.errors import StorageFailed
+from garage_lite.core.health.kinds import ConditionKind, Detail, Details, finds
+from garage_lite.core.text.coded import shortened
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.auto_update.updater import Updater
 from garage_lite.updates import key
@@ -101,3 +104,44 @@ async def _status(context: AdminContext) -> UpdateStatus:
         "staleList": None,
     }
     return {**found, **service.loaded.status()} if service.loaded else found
+
+
+# --- health conditions. Every node knows those of a flashed box, because a peer may report them.
+
+
+def _is_other_version(detail: Detail, told: Detail) -> bool:
+    return detail.get("version") not in (None, told.get("version"))
+
+
+@finds(ConditionKind("update_available", is_momentary=True, once_for="version"))
+def _new_version(context: AdminContext, is_reported: bool) -> Details:
+    service = context.services.find(AUTO_UPDATE)
+    if service and service.loaded and (version := service.loaded.available()) is not None:
+        yield {"version": version}
+
+
+@finds(ConditionKind("update_failed", "check_update", "settings/system", is_news=_is_other_version))
+def _failure(context: AdminContext, is_reported: bool) -> Details:
+    service = context.services.find(AUTO_UPDATE)
+    if service and service.loaded and (reason := service.loaded.problem()) is not None:
+        version = service.loaded.failed_version()
+        yield {"reason": shortened(reason, 400)} | ({"version": version} if version else {})
+
+
+def _system_problem(kind: ConditionKind, context: AdminContext, is_reported: bool) -> Details:
+    if (system := context.services.find(SYSTEM_UPDATES)) and (detail := system.problems()[kind]):
+        yield detail
+
+
+SYSTEM_OUTDATED: Final = ConditionKind("system_outdated", "check_update", "settings/system")
+RESTART_OVERDUE: Final = ConditionKind("restart_overdue", "restart_for_update", "settings/system")
+KERNEL_FAILED: Final = ConditionKind("kernel_failed", "await_kernel", is_news=_is_other_version)
+KERNEL_NOT_READY: Final = ConditionKind("kernel_not_ready", "check_update", "settings/system")
+SYSTEM_SUPPORT: Final = ConditionKind(
+    "system_support",
+    "flash_new_card",
+    topic=lambda detail: "system_unsupported" if detail.get("hasEnded") else None,
+    is_news=lambda detail, told: detail.get("hasEnded") != told.get("hasEnded"),
+)
+for _kind in (SYSTEM_OUTDATED, RESTART_OVERDUE, KERNEL_FAILED, KERNEL_NOT_READY, SYSTEM_SUPPORT):
+    finds(_kind)(partial(_system_problem, _kind))

@@ -13,7 +13,7 @@ import contextlib
 import errno
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Set
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import (
@@ -32,7 +32,6 @@ from garage_lite.core.health.backups import (
     Progress,
     ScheduleOptions,
 )
-from garage_lite.core.health.conditions import BackupObservation
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.node import Node
@@ -67,6 +66,22 @@ _RIGHTS_ADVICE: Final = (
 PENDING_MAX: Final = 32
 KEPT_SECONDS: Final = 10.0
 """How long a result waits for the next request of a client that polls."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupObservation:
+    """One scheduled destination."""
+
+    address: str
+    error: str | None = None
+    """The reason why its last run failed."""
+    is_overdue: bool = False
+    is_unconfirmed: bool = False
+    """Whether the owner has yet to type its generated passphrase back."""
+    overdue_because: str | None = None
+    """Either "paused", or "running" if a long run is making progress."""
+    damaged_ms: int | None = None
+    """When older generations were found to have lost data, if that was recently."""
 
 
 class BackupService(Destinations):

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
@@ -238,3 +239,10 @@ async def set_router_web_ports(
     if not is_open:
         await forwarding.close()
     return {"open": is_open}
+
+
+@finds(ConditionKind("https_failed", "check_domain"))
+def _failures(context: AdminContext, is_reported: bool) -> Details:
+    if (https := context.services.find(HTTPS)) and https.loaded:
+        for certificate, reason in https.loaded.problems():
+            yield {"certificate": certificate, "reason": reason}

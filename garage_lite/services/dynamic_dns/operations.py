@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
@@ -75,3 +76,11 @@ def _status(context: AdminContext, service: DynamicDns | None) -> DynamicDnsStat
         "updatedAt": format_optional_date(record.updated_ms or None),
         "nextCheckAt": format_optional_date(due_ms),
     }
+
+
+@finds(ConditionKind("dynamic_dns_failed", "check_dynamic_dns", "settings/network"))
+def _failure(context: AdminContext, is_reported: bool) -> Details:
+    if service := context.services.find(DYNAMIC_DNS):
+        reason = service.error if service.loaded is None else service.loaded.problem()
+        if reason is not None:
+            yield {"reason": reason}

@@ -1,4 +1,4 @@
-"""Posts event notifications to their targets."""
+"""Posts event notifications to their targets, and reports those that are late or dropped."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import aiohttp
 
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.model.notifications.events import Event
 from garage_lite.core.model.notifications.messages import event_message, trial_message
 from garage_lite.core.workers.notifications import (
@@ -22,6 +23,8 @@ from garage_lite.web.admin.protocol.context import AdminContext
 _INVALID: Final = (400, 413, 422)
 _UNAVAILABLE: Final = (408, 425, 429, 502, 503, 504)
 """Statuses that say nothing about the event."""
+LAG_SECONDS: Final = 300
+"""Age of a queued event that raises a condition."""
 
 
 async def deliver_events(context: AdminContext) -> None:
@@ -56,3 +59,17 @@ async def _post(session: aiohttp.ClientSession, target: Mapping[str, Any], messa
     if target["token"]:
         headers["Authorization"] = f"Bearer {target['token']}"
     await post_body(session, target["url"], json.dumps(message).encode(), headers)
+
+
+@finds(ConditionKind("notifications_late", "check_target", "settings/alerts"))
+def _late(context: AdminContext, is_reported: bool) -> Details:
+    queues, _ = context.storage.events.summary()
+    if late := [each.target for each in queues if each.lag_seconds >= LAG_SECONDS]:
+        yield {"targets": ", ".join(late)}
+
+
+@finds(ConditionKind("notifications_dropped", "check_target", is_momentary=True))
+def _dropped(context: AdminContext, is_reported: bool) -> Details:
+    _, count = context.storage.events.summary()
+    if count:
+        yield {"count": count}

@@ -10,15 +10,16 @@ import asyncio
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.disk.fs.atomic import write_and_rename
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.conditions import SUPPORT_HAS_ENDED, ConditionKind
+from garage_lite.core.health.kinds import ConditionKind, Detail
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
+from garage_lite.services.auto_update import operations
 from garage_lite.services.auto_update.cluster import ask_peers, reason_to_wait
 from garage_lite.services.auto_update.rules import Wait
 from garage_lite.services.auto_update.updater import Updater
@@ -134,23 +135,23 @@ class SystemUpdates:
 
     # --- what the owner and the other nodes see
 
-    def problems(self) -> list[tuple[ConditionKind, dict[str, Any]]]:
-        facts = self._facts
-        found: list[tuple[ConditionKind, dict[str, Any]]] = []
-        if reason := rules.why_outdated(facts, self._now()):
-            found.append((ConditionKind.SYSTEM_OUTDATED, {"reason": reason}))
+    def problems(self) -> dict[ConditionKind, Detail | None]:
+        """Return each kind of problem with its detail, or with None if the box does not have it."""
+        facts, overdue, ending = self._facts, None, None
+        outdated = rules.why_outdated(facts, self._now())
         if self._waited_s() >= rules.OVERDUE_DAYS * rules.DAY_SECONDS:
-            reason = self._last_attempt() or rules.REASONS[self._wait()]
-            found.append((ConditionKind.RESTART_OVERDUE, {"reason": reason}))
-        if facts.failed_kernel:
-            found.append((ConditionKind.KERNEL_FAILED, {"version": facts.failed_kernel}))
-        if facts.boot_problem:
-            found.append((ConditionKind.KERNEL_NOT_READY, {"reason": facts.boot_problem}))
+            overdue = {"reason": self._last_attempt() or rules.REASONS[self._wait()]}
         if (support := self._support) and self._support_stage != "supported":
-            detail = {"version": support.version, "until": support.until.isoformat()}
-            has_ended = {SUPPORT_HAS_ENDED: self._support_stage == "ended"}
-            found.append((ConditionKind.SYSTEM_SUPPORT, {**detail, **has_ended}))
-        return found
+            has_ended = {"hasEnded": self._support_stage == "ended"}
+            ending = {"version": support.version, "until": support.until.isoformat(), **has_ended}
+        kernel, boot_problem = facts.failed_kernel, facts.boot_problem
+        return {
+            operations.SYSTEM_OUTDATED: {"reason": outdated} if outdated else None,
+            operations.RESTART_OVERDUE: overdue,
+            operations.KERNEL_FAILED: {"version": kernel} if kernel else None,
+            operations.KERNEL_NOT_READY: {"reason": boot_problem} if boot_problem else None,
+            operations.SYSTEM_SUPPORT: ending,
+        }
 
     def _wait(self) -> Wait:
         return self._wait_for_night() or self._obstacle or Wait.NIGHT

@@ -16,7 +16,6 @@ from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.options import MetadataStatus
 from garage_lite.core.health.backups import BackupRecord
-from garage_lite.core.health.conditions import SYSTEM_KINDS
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ids import NodeId
@@ -28,7 +27,7 @@ from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.disks import as_shown
 from garage_lite.web.admin.prometheus import Exposition, Sample
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, AdminContext
+from garage_lite.web.admin.protocol.context import MIRROR_STATES, SYSTEM_UPDATES, AdminContext
 
 if TYPE_CHECKING:
     from garage_lite.core.store.objects.website_cache import WebsiteCache
@@ -474,20 +473,21 @@ def _backups(page: Exposition, context: AdminContext) -> None:
 
 
 def _system_updates(page: Exposition, context: AdminContext) -> None:
-    found = {kind for kind, _ in context.system_problems()}
-    kinds = SYSTEM_KINDS if context.services.find(SYSTEM_UPDATES) else ()
+    system = context.services.find(SYSTEM_UPDATES)
+    problems = system.problems() if system else {}
     page.samples(
         "garage_lite_system_problem",
         "Whether a flashed box has a problem with its system updates, by kind",
         "gauge",
-        [({"kind": kind.value}, int(kind in found)) for kind in kinds],
+        [({"kind": kind.name}, int(detail is not None)) for kind, detail in problems.items()],
     )
 
 
 def _mirrors(page: Exposition, context: AdminContext) -> None:
-    mirrors = context.mirrors and context.mirrors.loaded
+    service = context.services.find(MIRROR_STATES)
+    mirrors = service and service.loaded
     figures = mirrors.figures(context.clock.now_ms()) if mirrors else {}
-    behind = dict(context.mirrors_behind())
+    behind = ["*"] if service and service.error else dict(mirrors.behind() if mirrors else ())
 
     def add(name: str, info: str, values: Mapping[str, int]) -> None:
         samples = [({"mirror": each}, values[each]) for each in sorted(values)]

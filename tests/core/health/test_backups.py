@@ -19,13 +19,7 @@ from garage_lite.core.health.backups import (
     check_share,
     pass_days,
 )
-from garage_lite.core.health.conditions import (
-    BackupObservation,
-    ConditionKind,
-    HealthCondition,
-    Observations,
-    conditions,
-)
+from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import (
     HealthEvent,
     Transition,
@@ -33,10 +27,15 @@ from garage_lite.core.health.events import (
     newest_first,
     still_open,
 )
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import with_code
 from garage_lite.core.text.released import received
+from garage_lite.services.backup.api.conditions import BACKUP_FAILED
+from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.service import BackupObservation
 from garage_lite.web.admin.handlers.event_messages import sentence_of
+from tests.core.health.services import observing, returning
 
 HOUR_MS = 3_600_000
 DAILY = BackupRecord().scheduled("/usb", 86_400, 0)
@@ -96,7 +95,7 @@ def test_the_row_of_a_single_folder_keeps_its_form_and_has_the_last_word():
 
 def check(events, *backups):
     """Run one health check, and return the sentences that it adds to the displayed events."""
-    seen = Observations("a", 0, (), backups=backups)
+    seen = observing({BACKUPS: returning(observations=backups)})
     now_ms = 10 * len(events)
     new = new_events(conditions(seen, still_open(events)), events, now_ms, seen)
     events += new
@@ -119,7 +118,7 @@ def test_each_destination_has_its_own_alerts_and_turning_one_off_is_no_recovery(
 
 
 def test_a_failure_that_began_before_an_update_continues():
-    begun = HealthCondition(ConditionKind.BACKUP_FAILED, "a", {"name": "a", "reason": "Full."})
+    begun = HealthCondition(BACKUP_FAILED, "a", {"name": "a", "reason": "Full."})
     events = [HealthEvent(0, Transition.BEGUN, begun)]
     assert check(events, BackupObservation("/usb", "Full.")) == []
     (off,) = check(events)

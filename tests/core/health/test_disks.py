@@ -133,7 +133,7 @@ def told(*steps):
     log, sent = [], []
     for seconds, seen in steps:
         new = new_events(conditions(seen, still_open(log)), log, seconds * 1000, seen)
-        sent.append([f"{e.about.kind.value} {e.turn.value}" for e in to_announce(new, log)])
+        sent.append([f"{e.about.kind.name} {e.turn.value}" for e in to_announce(new, log)])
         log += new
     return sent
 
@@ -171,6 +171,4 @@ def test_writes_fail_only_if_no_other_disk_takes_them(event):
 
 
 def test_a_disk_that_refuses_writes_is_full_whatever_its_free_space():
-    assert [each.kind.value for each in conditions(observed(after("out_of_space")))] == [
-        "disk_full"
-    ]
+    assert [each.kind.name for each in conditions(observed(after("out_of_space")))] == ["disk_full"]

@@ -9,8 +9,9 @@ import pytest
 
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
-    ConditionKind,
-    HealthCondition,
+    CLOCK_WRONG,
+    DISK_LOW,
+    NODE_OFF,
     NodeObservation,
     Observations,
     conditions,
@@ -26,7 +27,10 @@ from garage_lite.core.health.events import (
     still_open,
     trim_log,
 )
+from garage_lite.core.health.kinds import HealthCondition
+from garage_lite.services.auto_update.operations import AUTO_UPDATE
 from garage_lite.web.admin.handlers.event_messages import sentence_of
+from tests.core.health.services import context_with, loaded
 
 GOOD = DiskStatus("/data", 50, 100)
 
@@ -203,8 +207,8 @@ def test_a_stuck_layout_names_whom_it_waits_for() -> None:
 
 
 def test_logs_are_bounded_and_forget_nothing_open() -> None:
-    about = HealthCondition(ConditionKind.CLOCK_WRONG, "a")
-    first = HealthEvent(0, Transition.BEGUN, HealthCondition(ConditionKind.NODE_OFF, "b"))
+    about = HealthCondition(CLOCK_WRONG, "a")
+    first = HealthEvent(0, Transition.BEGUN, HealthCondition(NODE_OFF, "b"))
     flapping = [
         HealthEvent(n + 1, (Transition.BEGUN, Transition.ENDED)[n % 2], about) for n in range(400)
     ]
@@ -216,10 +220,8 @@ def test_logs_are_bounded_and_forget_nothing_open() -> None:
 
 
 def test_events_are_read_again_and_strange_ones_passed_over() -> None:
-    event = HealthEvent(
-        5, Transition.ENDED, HealthCondition(ConditionKind.DISK_LOW, "a", {"percent": 9})
-    )
-    strange = [[5, "ended", "aliens", "a", {}], [5], "x", None]
+    event = HealthEvent(5, Transition.ENDED, HealthCondition(DISK_LOW, "a", {"percent": 9}))
+    strange = [[5, "paused", "disk_low", "a", {}], [5], "x", None]
     assert read_events([event.pack(), *strange]) == [event]
     assert read_events(None) == []
 
@@ -227,7 +229,9 @@ def test_events_are_read_again_and_strange_ones_passed_over() -> None:
 def test_a_release_is_announced_once_for_the_cluster() -> None:
     trio = ThreeNodes()
     for node, version in (("a", "1.0"), ("b", "1.0"), ("c", "1.1")):
-        trio.more[node] = {"new_version": version}
+        trio.more[node] = {
+            "context": context_with({AUTO_UPDATE: loaded(available=version, problem=None)})
+        }
         trio.pass_time(REPEAT_INTERVAL_MS // 1000)
     assert trio.told == ["a: update_available:a noticed", "c: update_available:c noticed"]
 
@@ -235,6 +239,7 @@ def test_a_release_is_announced_once_for_the_cluster() -> None:
 def test_a_failed_version_is_reported_during_another_update_problem() -> None:
     trio = ThreeNodes()
     for error, version, told in (("404", None, 1), ("500", None, 1), ("x", "1", 2), ("x", "2", 3)):
-        trio.more["a"] = {"update_error": error, "failed_version": version}
+        service = loaded(available=None, problem=error, failed_version=version)
+        trio.more["a"] = {"context": context_with({AUTO_UPDATE: service})}
         trio.pass_time(600)
         assert trio.told == ["a: update_failed:a begun"] * told

@@ -21,5 +21,5 @@ def test_a_limit_warns_before_and_when_it_is_reached(
 ) -> None:
     observed = Observations("a", 0, (), limit=LimitStatus(100, left, is_reached), freeing_minutes=1)
     found = conditions(observed, open_keys)
-    assert [condition.kind.value for condition in found] == kinds
+    assert [condition.kind.name for condition in found] == kinds
     assert all(condition.detail["freeingMinutes"] == 1 for condition in found)

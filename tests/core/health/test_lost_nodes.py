@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.health.conditions import NodeObservation, Observations, conditions
 from garage_lite.core.health.events import new_events
-from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation, problems_of
+from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.layout.lost_nodes import verdict
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.quorum import Consistency
@@ -69,5 +69,5 @@ def test_events_say_when_an_outage_began_and_how_it_ended(others, topic):
 def test_no_remedy_asks_for_what_is_no_longer_needed(nodes, copies, untrue):
     roles = tuple(NodeRoleStatus(each, each, each, GB, (), each != "b") for each in nodes)
     situation = Situation(Safety(copies, 1, True, True), roles, (), 2, True)
-    (problem,) = problems_of([(conditions(OUTAGE)[0], 0)], situation)
-    assert untrue not in [action.name for action in problem.actions]
+    offered = conditions(OUTAGE)[0].actions(situation)
+    assert untrue not in [action.name for action in offered]

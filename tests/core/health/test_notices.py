@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from garage_lite.core.health.conditions import DISK_READ_ONLY, NO_INODES, Observations, conditions
 from garage_lite.core.health.disks import DiskEvent, DiskHealth, DiskStatus, advance
 from garage_lite.core.health.notices import NodeProgress, NoticeKind, notices
 from garage_lite.web.admin.handlers.event_messages import notice_text
@@ -50,8 +50,8 @@ def kinds(open_keys=(), **disk):
 def test_a_disk_with_free_bytes_can_still_be_unusable():
     assert kinds() == [], "a file system without a fixed number of inodes"
     read_only = advance(DiskHealth(), DiskEvent.FOUND_READ_ONLY, 1)
-    assert kinds(health=read_only) == [ConditionKind.DISK_READ_ONLY]
-    assert kinds(free_inodes=2, total_inodes=100) == [ConditionKind.NO_INODES]
-    assert kinds(free_inodes=999, total_inodes=10**6) == [ConditionKind.NO_INODES]
+    assert kinds(health=read_only) == [DISK_READ_ONLY]
+    assert kinds(free_inodes=2, total_inodes=100) == [NO_INODES]
+    assert kinds(free_inodes=999, total_inodes=10**6) == [NO_INODES]
     assert kinds(free_inodes=1500, total_inodes=10**6) == []
-    assert kinds({"no_inodes:a"}, free_inodes=1500, total_inodes=10**6) == [ConditionKind.NO_INODES]
+    assert kinds({"no_inodes:a"}, free_inodes=1500, total_inodes=10**6) == [NO_INODES]

@@ -9,23 +9,27 @@ import pytest
 
 from garage_lite.core.health.backups import INCOMPLETE
 from garage_lite.core.health.conditions import (
-    BackupObservation,
-    ConditionKind,
-    HealthCondition,
-    Observations,
+    DISK_FAILING,
+    DISK_READ_ONLY,
+    LAYOUT_STUCK,
+    METADATA_FAILED,
+    NODE_OFF,
     conditions,
 )
 from garage_lite.core.health.events import HealthEvent, Transition, read_events
+from garage_lite.core.health.kinds import ConditionKind, HealthCondition
 from garage_lite.core.health.remedies import (
     NodeRoleStatus,
     RemedyAction,
     Safety,
     Situation,
     UnavailableReason,
-    problems_of,
 )
 from garage_lite.core.text.coded import with_code
 from garage_lite.core.text.released import received
+from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.service import BackupObservation
+from tests.core.health.services import observing, returning
 
 ROLES = tuple(
     NodeRoleStatus(node, f"{node}-1", zone, 10**12, ("ssd",), node != "c")
@@ -35,13 +39,11 @@ SITUATION = Situation(Safety(3, 2, True, True), ROLES, (), 4, False)
 
 
 def actions(kind: ConditionKind, situation: Situation = SITUATION) -> dict[str, RemedyAction]:
-    (trouble,) = problems_of([(HealthCondition(kind, "c"), 5)], situation)
-    assert trouble.since_ms == 5 and trouble.safety.least == 2
-    return {action.name: action for action in trouble.actions}
+    return {action.name: action for action in HealthCondition(kind, "c").actions(situation)}
 
 
 def test_the_last_copies_are_never_given_up_for_a_node_that_is_off() -> None:
-    offered = actions(ConditionKind.NODE_OFF)
+    offered = actions(NODE_OFF)
     assert offered["remove_node"].refusal is UnavailableReason.TOO_FEW_NODES
     assert offered["remove_node"].calls == ()
     assert offered["other_node"].refusal is UnavailableReason.NO_OTHER_NODE
@@ -49,11 +51,11 @@ def test_the_last_copies_are_never_given_up_for_a_node_that_is_off() -> None:
 
 
 def test_an_automatic_factor_may_shrink_to_the_running_nodes():
-    assert "fewer_copies" not in actions(ConditionKind.NODE_OFF)
+    assert "fewer_copies" not in actions(NODE_OFF)
     automatic = replace(SITUATION, is_factor_automatic=True)
 
     def removed(roles):
-        offered = actions(ConditionKind.NODE_OFF, replace(automatic, roles=roles))
+        offered = actions(NODE_OFF, replace(automatic, roles=roles))
         calls = offered["fewer_copies"].calls[:1] if "fewer_copies" in offered else ()
         return [change["id"] for call in calls for change in call.parameters["roles"]]
 
@@ -64,13 +66,12 @@ def test_an_automatic_factor_may_shrink_to_the_running_nodes():
     assert removed((a._replace(capacity=None), c)) == []
 
     no_copy = replace(automatic, safety=Safety(3, 0, False, False))
-    (problem,) = problems_of([(HealthCondition(ConditionKind.NODE_OFF, "c"), 5)], no_copy)
-    (refused,) = (action for action in problem.actions if action.name == "fewer_copies")
+    refused = actions(NODE_OFF, no_copy)["fewer_copies"]
     assert refused.refusal is UnavailableReason.LAST_COPY and not refused.calls
 
 
 def test_a_spare_node_takes_the_whole_place() -> None:
-    offered = actions(ConditionKind.NODE_OFF, replace(SITUATION, spare=(("d", "lille-2"),)))
+    offered = actions(NODE_OFF, replace(SITUATION, spare=(("d", "lille-2"),)))
     update, preview, apply = offered["replace_node:lille-2"].calls
     assert update.parameters["roles"] == [
         {"id": "d", "zone": "lille", "capacity": 10**12, "tags": ["ssd"]},
@@ -87,21 +88,21 @@ def test_a_fourth_node_may_go_also_while_a_change_waits_for_it() -> None:
     """This happens when a new node joins before the dead one has been removed."""
     moving = replace(FOUR, change_running=True, to_skip=["c"])
     for situation in (FOUR, moving):
-        assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].calls
-    assert actions(ConditionKind.LAYOUT_STUCK, moving)["remove_node"].calls
-    assert "skip_dead" not in actions(ConditionKind.LAYOUT_STUCK, moving), "it would change nothing"
+        assert actions(NODE_OFF, situation)["remove_node"].calls
+    assert actions(LAYOUT_STUCK, moving)["remove_node"].calls
+    assert "skip_dead" not in actions(LAYOUT_STUCK, moving), "it would change nothing"
 
 
 def test_a_node_that_is_up_is_not_replaced_while_a_change_is_running() -> None:
     spare = replace(SITUATION, spare=(("d", "lille-2"),), change_running=True)
-    offered = actions(ConditionKind.METADATA_FAILED, spare)
+    offered = actions(METADATA_FAILED, spare)
     assert offered["replace_node:lille-2"].refusal is UnavailableReason.CHANGE_RUNNING
 
 
 def test_a_gateway_may_always_go() -> None:
     gateway = ROLES[2]._replace(capacity=None)
     situation = replace(SITUATION, roles=(*ROLES[:2], gateway), safety=Safety(2, 2, True, True))
-    assert actions(ConditionKind.NODE_OFF, situation)["remove_node"].refusal is None
+    assert actions(NODE_OFF, situation)["remove_node"].refusal is None
 
 
 @pytest.mark.parametrize(
@@ -110,41 +111,19 @@ def test_a_gateway_may_always_go() -> None:
 )
 def test_switching_on_comes_first_and_data_is_given_up_only_if_needed(obstacle, name, allow):
     stuck = replace(SITUATION, roles=ROLES[:2], change_running=True, **{obstacle: ["c"]})
-    offered = actions(ConditionKind.LAYOUT_STUCK, stuck)
+    offered = actions(LAYOUT_STUCK, stuck)
     assert list(offered) == [name], "a removed node is not to be switched on"
     assert offered[name].calls[0].parameters == {"version": 4, "allowMissingData": allow}
 
 
 def test_a_node_that_keeps_its_role_is_not_offered_to_be_given_up():
     stuck = replace(SITUATION, change_running=True, to_skip=["c"])
-    assert list(actions(ConditionKind.LAYOUT_STUCK, stuck)) == ["switch_on", "remove_node"]
-
-
-@pytest.mark.parametrize(
-    "kind",
-    [
-        kind
-        for kind in ConditionKind
-        if kind
-        not in (
-            ConditionKind.BLOCKS_DAMAGED,
-            ConditionKind.DATA_RECOVERED,
-            ConditionKind.DISK_CHECK_FAILED,
-            ConditionKind.DISK_GIVEN_UP,
-            ConditionKind.DISK_REMOUNTED,
-            ConditionKind.DISK_EMPTIED,
-            ConditionKind.UPDATE_AVAILABLE,
-        )
-    ],
-)
-def test_there_is_advice_on_everything_that_lasts(kind: ConditionKind) -> None:
-    assert actions(kind)
+    assert list(actions(LAYOUT_STUCK, stuck)) == ["switch_on", "remove_node"]
 
 
 def test_a_node_with_the_only_copy_is_neither_removed_nor_restored_from_a_kit() -> None:
     one_copy = replace(SITUATION, safety=Safety(1, 0, False, False), spare=(("d", "new"),))
-    (trouble,) = problems_of([(HealthCondition(ConditionKind.NODE_OFF, "c"), 5)], one_copy)
-    offered = {action.name: action for action in trouble.actions}
+    offered = actions(NODE_OFF, one_copy)
     assert "restore_backup" in offered and "restore_kit" not in offered
     for name in ("remove_node", "replace_node:new"):
         assert offered[name].refusal is UnavailableReason.LAST_COPY and not offered[name].calls
@@ -153,33 +132,33 @@ def test_a_node_with_the_only_copy_is_neither_removed_nor_restored_from_a_kit() 
 @pytest.mark.parametrize(
     ("kind", "reason", "first"),
     [
-        (ConditionKind.DISK_READ_ONLY, "Read-only file system", "check_mount"),
-        (ConditionKind.DISK_READ_ONLY, "", "check_permissions"),
-        (ConditionKind.METADATA_FAILED, "[Errno 30] Read-only file system", "check_mount"),
-        (ConditionKind.METADATA_FAILED, "[Errno 5] Input/output error", "restart"),
+        (DISK_READ_ONLY, "Read-only file system", "check_mount"),
+        (DISK_READ_ONLY, "", "check_permissions"),
+        (METADATA_FAILED, "[Errno 30] Read-only file system", "check_mount"),
+        (METADATA_FAILED, "[Errno 5] Input/output error", "restart"),
     ],
 )
 def test_a_read_only_file_system_is_not_blamed_on_permissions(kind, reason, first) -> None:
-    (problem,) = problems_of([(HealthCondition(kind, "c", {"reason": reason}), 5)], SITUATION)
-    assert problem.actions[0].name == first
+    offered = HealthCondition(kind, "c", {"reason": reason}).actions(SITUATION)
+    assert offered[0].name == first
 
 
 @pytest.mark.parametrize(
     ("kind", "detail", "expected"),
     [
-        (ConditionKind.METADATA_FAILED, {}, "restart replace_disk restore_backup"),
+        (METADATA_FAILED, {}, "restart replace_disk restore_backup"),
         (
-            ConditionKind.DISK_READ_ONLY,
+            DISK_READ_ONLY,
             {"role": "data", "reason": "EROFS"},
             "check_data_mount replace_disk",
         ),
         (
-            ConditionKind.DISK_FAILING,
+            DISK_FAILING,
             {"role": "backup"},
             "replace_backup_disk verify_backup_disk acknowledge_disk",
         ),
         (
-            ConditionKind.DISK_FAILING,
+            DISK_FAILING,
             {"role": "backup", "smart": "worn"},
             "replace_backup_disk acknowledge_disk",
         ),
@@ -187,8 +166,8 @@ def test_a_read_only_file_system_is_not_blamed_on_permissions(kind, reason, firs
 )
 def test_a_single_node_is_offered_what_helps_it(kind, detail, expected) -> None:
     single = Situation(Safety(1, 1, False, True), ROLES[:1], (), 1, False)
-    (problem,) = problems_of([(HealthCondition(kind, "a", detail), 5)], single)
-    assert [action.name for action in problem.actions] == expected.split()
+    offered = HealthCondition(kind, "a", detail).actions(single)
+    assert [action.name for action in offered] == expected.split()
 
 
 RELEASED = "The backup is incomplete."
@@ -221,8 +200,7 @@ def reworded(problems):
 )
 def test_the_advice_for_a_failed_and_overdue_backup_fits_the_cause(error, expected):
     backup = BackupObservation("friend:ben", received(error), is_overdue=True)
-    seen = conditions(Observations("a", 0, (), backups=(backup,)))
+    seen = conditions(observing({BACKUPS: returning(observations=(backup,))}))
     logged = json.dumps([HealthEvent(0, Transition.BEGUN, each).pack() for each in seen])
-    found = [(event.about, 0) for event in read_events(json.loads(logged))]
-    problems = problems_of(found, SITUATION)
-    assert [[action.name for action in each.actions] for each in problems] == [[expected]] * 2
+    offered = [event.about.actions(SITUATION) for event in read_events(json.loads(logged))]
+    assert [[action.name for action in each] for each in offered] == [[expected]] * 2

@@ -9,12 +9,15 @@ import pytest
 from garage_lite.cli.remote import backup_files
 from garage_lite.core.health import backups
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule, DamagedGeneration
-from garage_lite.core.health.conditions import ConditionKind, Observations, conditions
+from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import new_events, still_open
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
+from garage_lite.services.backup.api.conditions import HISTORY_DAMAGED
+from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.blobs import Blobs
+from tests.core.health.services import observing
 from tests.services.backup.file_jobs import start
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.schedules import DAY, run_all, serving
@@ -39,7 +42,7 @@ async def backed_up(node, **retention):
 
 def alerts(service, events):
     """Make a health check, and return the kinds of all events so far."""
-    seen, now_ms = Observations("a", 0, (), backups=service.observations()), 10 * len(events)
+    seen, now_ms = observing({BACKUPS: service}), 10 * len(events)
     events += new_events(conditions(seen, still_open(events)), events, now_ms, seen)
     return [each.about.kind for each in events]
 
@@ -73,7 +76,7 @@ async def test_lost_history_is_alerted_once_and_shown_while_it_lasts(finder, end
         for _ in range(2):
             found = await settled(service)
             assert {each.made_ms for each in found.damaged} == old and found.failure is None
-            assert alerts(service, events) == [ConditionKind.BACKUP_HISTORY_DAMAGED]
+            assert alerts(service, events) == [HISTORY_DAMAGED]
             assert not found.is_sample_due(host.clock.now_ms() + 1000 * DAY // 2)
             await run_all(service)
         assert BackupRecord.load(node.node.state.get) == service.record

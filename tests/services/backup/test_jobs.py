@@ -8,10 +8,11 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.health.backups import BackupSchedule, ScheduleOptions
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
 from garage_lite.core.health.events import _adds_news
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.limits import BACKUP_JOBS_MAX
 from garage_lite.services.backup.api import remote
+from garage_lite.services.backup.api.conditions import BACKUP_OVERDUE
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.opening.connect import open_repository
@@ -326,7 +327,7 @@ async def test_a_run_interrupts_a_verification_which_then_ends():
 
 def test_the_overdue_alert_is_renewed_when_its_cause_is_no_longer_true():
     def overdue(**cause):
-        return HealthCondition(ConditionKind.BACKUP_OVERDUE, "n", {"path": FOLDER, **cause})
+        return HealthCondition(BACKUP_OVERDUE, "n", {"path": FOLDER, **cause})
 
     paused, running = overdue(because="paused"), overdue(because="running")
     assert (paused.topic, paused.key) == ("backup_overdue_paused", overdue().key)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from garage_lite.core.health.conditions import Observations, conditions
+from garage_lite.core.health.conditions import conditions
+from garage_lite.services.certificates.operations import HTTPS
 from garage_lite.services.certificates.schedule import HOUR_MS, MINUTE_MS, CertificateRecord
+from tests.core.health.services import loaded, observing
 
 DAY_MS = 24 * HOUR_MS
 CA = "https://ca.test/dir"
@@ -56,5 +58,5 @@ def test_alerts():
 
 
 def test_one_failed_certificate_does_not_hide_another():
-    observed = Observations("a", 0, (), https_errors=(("a.org", "no"), ("b.org", "no")))
+    observed = observing({HTTPS: loaded(problems=(("a.org", "no"), ("b.org", "no")))})
     assert len({each.key for each in conditions(observed)}) == 2

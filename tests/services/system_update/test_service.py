@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.health.conditions import HealthCondition
+from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import HealthEvent, Transition, _adds_news
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.privileged.protocol import Refused
@@ -19,7 +20,9 @@ from garage_lite.system import SystemEntropy
 from garage_lite.updates import package
 from garage_lite.updates.settings import UpdateSettings, change_utc_offset, save_settings
 from garage_lite.web.admin.handlers.event_messages import message_of
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.server_messages import translate_message
+from tests.core.health.services import observing
 from tests.services.system_update.system import NEW, NEWER, OLD, System
 
 HOUR, DAY = 3600, 86_400
@@ -80,11 +83,11 @@ class Box(System):
     async def problems(self, passed_s=0):
         """Return the details by topic. Each must make an alert in both languages."""
         await self.after(passed_s)
-        found = [HealthCondition(kind, "a", more) for kind, more in self.service.problems()]
+        found = conditions(observing({SYSTEM_UPDATES: self.service}))
         for each in found:
             for turn in (Transition.BEGUN, Transition.ENDED):
                 assert all(message_of(HealthEvent(0, turn, each), to, "") for to in ("en", "fr"))
-        return {each.topic: each.detail for each in found}
+        return {each.topic: {n: v for n, v in each.detail.items() if n != "name"} for each in found}
 
 
 @pytest.fixture
@@ -263,7 +266,7 @@ async def test_the_end_of_support_is_announced_a_year_before_and_when_it_has_com
         box.now_s = seconds(day)
         found.append(list(await box.problems()))
     assert found == [[], ["system_support"], ["system_support"], ["system_unsupported"]]
-    [(kind, detail)] = box.service.problems()
+    [(kind, detail)] = [each for each in box.service.problems().items() if each[1]]
     assert detail == {"version": "13", "until": "2030-06-30", "hasEnded": True}
     ended, ending = (HealthCondition(kind, "a", each) for each in (detail, {"hasEnded": False}))
     assert _adds_news(ended, ending) and not _adds_news(ended, ended)

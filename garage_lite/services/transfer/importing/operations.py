@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
@@ -140,3 +141,9 @@ def _import_json(service: Imports, record: ImportRecord) -> ImportReport:
 
 def _notes_json(notes: Iterable[tuple[str, str]]) -> list[ImportSettingNote]:
     return [{"kind": kind, "message": message} for kind, message in notes]
+
+
+@finds(ConditionKind("import_waiting", "check_import"))
+def _long_wait(context: AdminContext, is_reported: bool) -> Details:
+    if (imports := context.services.find(IMPORTS)) and imports.loaded:
+        yield from long_outage(imports.loaded.outage(), is_reported)

@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 from urllib.parse import unquote
 
 from garage_lite.core.errors import NoSuchBucket
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.ids import BucketId
+from garage_lite.core.text.coded import shortened
 from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
@@ -193,3 +195,12 @@ def _run(run: Run) -> api.MirrorReport:
         "failures": [shown(each) for each in run.report.failures],
         "notes": [shown(each) for each in run.report.notes],
     }
+
+
+@finds(ConditionKind("mirror_behind", "check_mirror", "buckets/transfer"))
+def _behind(context: AdminContext, is_reported: bool) -> Details:
+    if (mirrors := context.services.find(MIRRORS)) and mirrors.error:
+        yield {"targets": "*", "reason": shortened(mirrors.error, 300)}
+    elif mirrors and mirrors.loaded and (behind := mirrors.loaded.behind()):
+        names, reasons = zip(*behind, strict=True)
+        yield {"targets": ", ".join(names), "reason": shortened(reasons[0], 300)}

@@ -6,11 +6,20 @@ from garage_lite.web.admin.api.common import Count, DateTime, MessageCode
 from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
 
 
+class ProblemParameters(TypedDict, total=False):
+    """The query of ListClusterTroubles and ListClusterEvents."""
+
+    details: bool
+    """Include what the console and the commands need to show each problem"""
+
+
 class ConditionDetail(TypedDict, total=False):
     """Garage Lite: the details of a problem."""
 
     name: str
     """Host name of the node"""
+    subject: str
+    """What the problem is about, if a node can have several of its type"""
     path: str
     """Path of the disk"""
     reason: str
@@ -70,7 +79,7 @@ class ConditionDetail(TypedDict, total=False):
     id: str
     """ID of the missing cluster key"""
     until: str
-    """The last day of Debian's updates for a flashed box, as YYYY-MM-DD"""
+    """The last day of something, such as Debian's updates for a flashed box, as YYYY-MM-DD"""
     hasEnded: bool
     """Whether that day has passed"""
     wentBack: bool
@@ -96,6 +105,8 @@ class ClusterEvent(TypedDict):
     """ID of the affected node"""
     detail: ConditionDetail
     """Values for the problem's message"""
+    topic: NotRequired[str]
+    """With `details`: the name of the texts that describe the problem"""
 
 
 ListClusterEventsResponse = list[ClusterEvent]
@@ -163,6 +174,8 @@ class TroubleAction(TypedDict):
     """Values that the user must supply for the `$name` placeholders in `calls`"""
     calls: list[TroubleCall]
     """Requests that perform the action, in order; empty for a manual action"""
+    page: NotRequired[str | None]
+    """With `details`: the console's page for a manual action"""
 
 
 class ClusterTrouble(TypedDict):
@@ -178,6 +191,10 @@ class ClusterTrouble(TypedDict):
     """Time at which the problem was detected"""
     actions: list[TroubleAction]
     """Suggested actions"""
+    topic: NotRequired[str]
+    """With `details`: the name of the texts that describe the problem"""
+    isOutage: NotRequired[bool]
+    """With `details`: whether the problem is that the node is offline"""
 
 
 class ClusterNotice(TypedDict):

@@ -501,9 +501,9 @@ AcknowledgeDisk: NodeOperation[
     disks.LocalAcknowledgeDiskRequest, disks.LocalAcknowledgeDiskResponse
 ]
 """Garage Lite: dismiss the warning about a failing disk until it gets worse"""
-ListClusterEvents: Operation[None, health.ListClusterEventsResponse]
+ListClusterEvents: Operation[health.ProblemParameters, health.ListClusterEventsResponse]
 """Garage Lite: list past problems, newest first"""
-ListClusterTroubles: Operation[None, health.ListClusterTroublesResponse]
+ListClusterTroubles: Operation[health.ProblemParameters, health.ListClusterTroublesResponse]
 """Garage Lite: list current problems, with suggested actions"""
 PreviewLostNodeRemoval: Operation[None, health.PreviewLostNodeRemovalResponse]
 """Say whether every file is safe without the offline nodes"""

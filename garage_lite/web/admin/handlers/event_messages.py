@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from garage_lite.core.health.conditions import HealthCondition
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.text.coded import pack_codes
 from garage_lite.web.admin.protocol.fields import format_date
-from garage_lite.web.i18n import translate
+from garage_lite.web.i18n import texts, translate
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import ClusterEvent, ConditionDetail
@@ -54,7 +55,7 @@ def event_json(event: HealthEvent) -> ClusterEvent:
     return {
         "at": format_date(event.at_ms),
         "turn": event.turn.value,
-        "kind": about.kind.value,
+        "kind": about.kind.name,
         "node": about.node,
         "detail": detail_json(about),
     }
@@ -65,17 +66,26 @@ def message_of(event: HealthEvent, language: str, cluster: str) -> AlertMessage:
     sentence = sentence_of(event, language)
     lines = [sentence]
     if event.turn is not Transition.ENDED:
-        lines += ["", translate(language, f"alert.{event.about.topic}.safe")]
+        lines += ["", translate(language, text_key(event.about.topic, "safe"))]
         if "objects" in event.about.detail:
             lines += filter(None, [objects_text(detail_json(event.about), language)])
             lines.append(translate(language, "loss.see_troubles"))
     return AlertMessage(cluster, "\n".join(lines) + "\n", event_json(event), sentence)
 
 
-def sentence_of(event: HealthEvent, language: str) -> str:
-    """Describe an event in one sentence."""
-    what = "ended" if event.turn is Transition.ENDED else "text"
-    return translate(language, f"alert.{event.about.topic}.{what}", **_values(event))
+def text_key(topic: str, part: str) -> str:
+    """Return the key of a condition's text, or of a general one if a newer release has added it."""
+    key = f"alert.{topic}.{part}"
+    return key if key in texts("en") else f"alert.unknown.{part}"
+
+
+def sentence_of(event: HealthEvent, language: str, topic: str | None = None) -> str:
+    """Describe an event in one sentence. One that another release wrote may lack some values."""
+    about = event.about
+    key = text_key(topic or about.topic, "ended" if event.turn is Transition.ENDED else "text")
+    known = {"kind": about.kind.name, **about.detail}
+    names = re.findall(r"\{(\w+)\}", texts(language)[key])
+    return translate(language, key, **{name: known.get(name, "?") for name in names})
 
 
 def objects_text(detail: ConditionDetail, language: str) -> str:
@@ -98,14 +108,6 @@ def sample_message(language: str, cluster: str, node: str, name: str = "") -> Al
     """Return the test alert of the node with this host name and, if it differs, display name."""
     sentence = translate(language, _TEST, name=name or node)
     return AlertMessage(cluster, sentence + "\n", {"kind": "test", "node": node}, sentence)
-
-
-def _values(event: HealthEvent) -> dict[str, Any]:
-    """Return a value for every placeholder that the texts use. An event written by an older version
-    may lack some."""
-    names = ("name", "path", "reason", "percent", "seconds", "count", "version", "targets")
-    blank = dict.fromkeys(names, "?")
-    return {**blank, **event.about.detail}
 
 
 def _one_line(text: str) -> str:

@@ -12,8 +12,9 @@ from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.notices import Notice, NoticeKind
-from garage_lite.core.health.remedies import AdminCall, Problem, RemedyAction, Safety, problems_of
+from garage_lite.core.health.remedies import AdminCall, RemedyAction, Safety, Situation
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, links_of, zone_warnings
@@ -32,6 +33,7 @@ from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
+        ClusterEvent,
         ClusterNotice,
         ClusterSafety,
         ClusterTrouble,
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
         ListClusterEventsResponse,
         ListClusterTroublesResponse,
         PreviewLostNodeRemovalResponse,
+        ProblemParameters,
         RemoveLostNodesRequest,
         TroubleAction,
         TroubleCall,
@@ -49,7 +52,9 @@ _PROBE_US: Final = 1_000_000
 
 
 @reads(ops.ListClusterEvents, refresh=False)
-async def list_events(context: AdminContext, request: None) -> ListClusterEventsResponse:
+async def list_events(
+    context: AdminContext, request: ProblemParameters
+) -> ListClusterEventsResponse:
     """List the events of all nodes, newest first."""
     me = context.facts.node
     found = EventLog(context.settings, me.hex()).events()
@@ -58,7 +63,12 @@ async def list_events(context: AdminContext, request: None) -> ListClusterEvents
     for loss in reportable(context.workers.losses.tracker.record.open):
         if (about := loss_condition(loss, me.hex(), name)).key not in logged:
             found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
-    return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
+    as_json = _event_with_details if request.get("details") else event_json
+    return [as_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
+
+
+def _event_with_details(event: HealthEvent) -> ClusterEvent:
+    return {**event_json(event), "topic": event.about.topic}
 
 
 async def has_fault(context: AdminContext) -> bool:
@@ -119,7 +129,9 @@ async def get_health(context: AdminContext, request: None) -> GetClusterHealthRe
 
 
 @reads(ops.ListClusterTroubles, refresh=False)
-async def list_problems(context: AdminContext, request: None) -> ListClusterTroublesResponse:
+async def list_problems(
+    context: AdminContext, request: ProblemParameters
+) -> ListClusterTroublesResponse:
     """List the current problems of all nodes with their remedies, and the notices."""
     state = await cluster_state(context, ask_peers=True)
     unsure = {
@@ -131,11 +143,11 @@ async def list_problems(context: AdminContext, request: None) -> ListClusterTrou
     following = {node for node, report in state.reports.items() if backlog_bytes(report)}
     conditions = [problem for problem, _ in state.problems]
     found = safety(context, conditions, unsure, fetching, following)
-    problems = problems_of(state.problems, situation(context, found))
+    now, details = situation(context, found), bool(request.get("details"))
     current = context.layout.history.current
     return {
         "safety": _safety_json(found),
-        "troubles": [_problem_json(problem) for problem in problems],
+        "troubles": [_problem_json(*problem, now, details) for problem in state.problems],
         "notices": [_notice_json(each) for each in state.notices],
         "durability": durability_json(context, current),
         "onlyPaths": sorted(
@@ -186,20 +198,22 @@ def _safety_json(found: Safety) -> ClusterSafety:
     }
 
 
-def _problem_json(problem: Problem) -> ClusterTrouble:
-    about = problem.condition
-    return {
-        "kind": about.kind.value,
+def _problem_json(
+    about: HealthCondition, since_ms: int, now: Situation, details: bool
+) -> ClusterTrouble:
+    shown: ClusterTrouble = {
+        "kind": about.kind.name,
         "node": about.node,
         "detail": detail_json(about),
-        "since": format_date(problem.since_ms),
-        "actions": [_action_json(action) for action in problem.actions],
+        "since": format_date(since_ms),
+        "actions": [_action_json(action, details) for action in about.actions(now)],
     }
+    return {**shown, "topic": about.topic, "isOutage": about.kind.is_outage} if details else shown
 
 
-def _action_json(action: RemedyAction) -> TroubleAction:
+def _action_json(action: RemedyAction, details: bool) -> TroubleAction:
     name, _, by = action.name.partition(":")
-    return {
+    shown: TroubleAction = {
         "name": name,
         "by": by or None,
         "refusal": None if action.refusal is None else action.refusal.value,
@@ -207,6 +221,7 @@ def _action_json(action: RemedyAction) -> TroubleAction:
         "asksFor": list(action.asks_for),
         "calls": [_call_json(call) for call in action.calls],
     }
+    return {**shown, "page": action.page} if details else shown
 
 
 def _call_json(call: AdminCall) -> TroubleCall:

@@ -12,13 +12,13 @@ from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import DiskNotResponding, NodeError
 from garage_lite.core.health.conditions import (
     AWAY_SECONDS,
-    ConditionKind,
-    HealthCondition,
+    CLOCK_WRONG,
     LimitStatus,
     NodeObservation,
     Observations,
 )
 from garage_lite.core.health.disks import DiskRole, DiskStatus
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.losses import Loss
 from garage_lite.core.health.remedies import NodeRoleStatus, Safety, Situation
 from garage_lite.core.ids import PARTITIONS, NodeId
@@ -36,7 +36,7 @@ from garage_lite.web.admin.handlers.cluster import (
     reported_status,
 )
 from garage_lite.web.admin.handlers.durability import links_of
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import SECONDS_SINCE_UNDERVOLTAGE, AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -87,7 +87,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
     recovery = tracker.last_recovery
-    queues, dropped = context.storage.events.summary()
+    since_undervoltage = context.services.find(SECONDS_SINCE_UNDERVOLTAGE)
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
@@ -107,30 +107,19 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         emptied_disks=_emptied_disks(context),
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
-        seconds_since_undervoltage=context.seconds_since_undervoltage(),
+        seconds_since_undervoltage=since_undervoltage() if since_undervoltage else None,
         damaged_blocks=context.workers.scrub.state.corruptions,
         missing_blocks=missing.failed,
         is_fetching=any(missing),
         is_checking=is_checking,
         compaction_error=metadata.compaction_error or None,
-        backups=() if context.backups is None else context.backups.observations(),
-        https_errors=() if context.domain is None else context.domain.problems(),
-        mirrors_behind=tuple(context.mirrors_behind()),
-        dynamic_dns_error=context.dynamic_dns_problem(),
-        outages=context.outages(),
-        alert_failures=context.alert_failures(),
-        new_version=context.updates.available() if context.updates else None,
-        update_error=context.updates.problem() if context.updates else None,
-        failed_version=context.updates.failed_version() if context.updates else None,
-        system_problems=context.system_problems(),
-        notification_lags=tuple((each.target, each.lag_seconds) for each in queues),
-        dropped_notifications=dropped,
         unsaved_keys=tuple(key.record.id for key in keys if key.is_only_copy),
         missing_keys=tuple(key.record.id for key in keys if key.is_missing),
         key_file_error=context.storage.keyring.problem or None,
         blocking_nodes=tuple(sorted(_obstacles(context))),
         layout_version=context.layout.history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
+        context=context,
     )
 
 
@@ -298,7 +287,7 @@ def safety(
     # A node that distrusts its clock or its id refuses its own clients, whatever the quorum is.
     runs_twice = context.mesh is not None and context.mesh.warnings.has_duplicate_id()
     refuses_clients = runs_twice or any(
-        problem.kind is ConditionKind.CLOCK_WRONG and problem.fails_writes for problem in problems
+        problem.kind is CLOCK_WRONG and problem.fails_writes for problem in problems
     )
     behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
     receiving = {node for node in up if node.hex() in following}

@@ -11,18 +11,16 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.health.conditions import (
-    DISK_KINDS,
-    MOMENTARY,
-    REFUSES_WRITES,
-    REPORTER_KINDS,
-    ConditionKind,
-    HealthCondition,
+    BLOCKS_MISSING,
+    DISK_FULL,
+    LIMIT_REACHED,
     Observations,
     conditions,
 )
 from garage_lite.core.health.disks import Cause
 from garage_lite.core.health.events import HealthEvent, read_detail, still_open
 from garage_lite.core.health.file_systems import Risk
+from garage_lite.core.health.kinds import REFUSES_WRITES, HealthCondition, kind_named
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
 from garage_lite.web.admin.api import ops
@@ -46,8 +44,6 @@ if TYPE_CHECKING:
 
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""
-_KINDS: Final = {kind.value: kind for kind in ConditionKind}
-_STORAGE_KINDS: Final = DISK_KINDS | {ConditionKind.DISK_FULL, ConditionKind.LIMIT_REACHED}
 _RISKS: Final = {risk.value for risk in Risk}
 
 
@@ -74,9 +70,9 @@ def _report(
 ) -> LocalGetNodeHealthResponse:
     return {
         "troubles": [
-            {"kind": each.kind.value, "detail": detail_json(each)}
+            {"kind": each.kind.name, "detail": detail_json(each)}
             for each in found
-            if each.node == seen.me and each.kind not in MOMENTARY
+            if each.node == seen.me and not each.kind.is_momentary
         ],
         "checking": seen.is_checking,
         "comparing": context.workers.sync.has_uncompared_shards(),
@@ -145,13 +141,13 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
             present.setdefault(condition.key, condition)
     for key, event in opened.items():
         about = event.about
-        if about.node in members - reports.keys() and about.kind not in REPORTER_KINDS:
+        if about.node in members - reports.keys() and not about.kind.is_outage:
             present.setdefault(key, _as_of_now(context, about))
     now_ms = context.clock.now_ms()
     problems = [
         (seen.with_long_absence(condition, now_ms - since_ms), since_ms)
         for key, condition in sorted(present.items())
-        if condition.kind not in MOMENTARY
+        if not condition.kind.is_momentary
         for since_ms in [_since_ms(seen.with_start(condition, now_ms), opened.get(key), now_ms)]
     ]
     cut_off = {node.id for node in seen.nodes if node.is_cut_off}
@@ -171,7 +167,7 @@ def _is_object(response: object) -> bool:
 
 def _as_of_now(context: AdminContext, logged: HealthCondition) -> HealthCondition:
     """Add whether a full disk refuses writes, which changes without an event."""
-    if logged.kind is not ConditionKind.DISK_FULL:
+    if logged.kind is not DISK_FULL:
         return logged
     refuses = reports_no_space(context, NodeId(bytes.fromhex(logged.node)))
     if refuses is None:
@@ -187,12 +183,12 @@ def _since_ms(condition: HealthCondition, begun: HealthEvent | None, now_ms: int
 
 
 def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[HealthCondition]:
-    """Return the conditions in a report, without the kinds that only a newer release knows."""
+    """Return the conditions in a report, also of the kinds that only a newer release knows."""
     found = []
     for each in report.get("troubles") or ():
         match each:
-            case {"kind": str(kind), "detail": dict(detail)} if kind in _KINDS:
-                found.append(HealthCondition(_KINDS[kind], node, read_detail(detail)))
+            case {"kind": str(kind), "detail": dict(detail)}:
+                found.append(HealthCondition(kind_named(kind), node, read_detail(detail)))
     return found
 
 
@@ -207,9 +203,10 @@ def _progress(
     history = context.layout.history
     stores = node in history.current.storage_nodes
     stored = [node in version.storage_nodes for version in history.active if version.ready]
-    has_given_up = HealthCondition(ConditionKind.BLOCKS_MISSING, node.hex()).key in present
+    has_given_up = HealthCondition(BLOCKS_MISSING, node.hex()).key in present
     is_fetching = bool(report and report.get("fetching")) and not has_given_up
     own = [each for each in present.values() if each.node == node.hex()]
+    of_storage = [e for e in own if e.kind.is_about_disk or e.kind in (DISK_FULL, LIMIT_REACHED)]
     return NodeProgress(
         display_name(context, node) or node.hex()[:16],
         is_up=node in context.up,
@@ -225,7 +222,7 @@ def _progress(
         has_alarm=bool(report and report.get("alarms")),
         has_stopped_compacting=bool(report and report.get("compactionError")),
         is_emptying_disk=bool(report and report.get("emptying")),
-        refuses_blocks=any(each.kind in _STORAGE_KINDS and each.fails_writes for each in own),
+        refuses_blocks=any(each.fails_writes for each in of_storage),
         refuses_rows=stores and any(each.is_full or each.is_metadata_fault for each in own),
-        lacks_disk=any(each.kind in DISK_KINDS and each.loses_copies for each in own),
+        lacks_disk=any(each.kind.is_about_disk and each.loses_copies for each in own),
     )

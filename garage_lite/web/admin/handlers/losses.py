@@ -51,7 +51,7 @@ def _report(context: AdminContext, losses: list[Loss]) -> LocalListLossesRespons
         "losses": [
             {
                 "kind": loss.kind.value,
-                "trouble": loss_condition(loss, node.hex(), name).kind.value,
+                "trouble": loss_condition(loss, node.hex(), name).kind.name,
                 "since": format_date(loss.at_ms),
                 "details": list(loss.details),
                 "objects": list(loss.objects),

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.health.conditions import ConditionKind
+from garage_lite.core.health.conditions import CLUSTER_KEY_MISSING
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lost_nodes import Verdict, verdict
@@ -52,7 +52,7 @@ async def _assess(context: AdminContext) -> _Assessment:
     damaged = {
         problem.node
         for problem, _ in state.problems
-        if problem.may_lack_data or problem.kind is ConditionKind.CLUSTER_KEY_MISSING
+        if problem.may_lack_data or problem.kind is CLUSTER_KEY_MISSING
     }
     complete = {
         node

@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import QuorumNotReached, Unavailable
+from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
@@ -109,3 +110,8 @@ async def check_reachability(context: AdminContext, request: None) -> CheckReach
             for tried in response.tried
         ],
     }
+
+
+@finds(ConditionKind("router_port_closed", "check_router_port"))
+def _closed_port(context: AdminContext, is_reported: bool) -> Details:
+    return long_outage(context.router_port.outage() if context.router_port else None, is_reported)

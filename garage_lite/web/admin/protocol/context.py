@@ -17,8 +17,8 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
-from garage_lite.core.health.conditions import BackupObservation, ConditionKind
 from garage_lite.core.health.file_systems import FileSystemWarning
+from garage_lite.core.health.kinds import ConditionKind, Detail
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -106,15 +106,13 @@ class Services:
 
 
 class Backups(Protocol):
-    """What the console and the health check use of `services/backup/service.py`."""
+    """What the console and the metrics use of `services/backup/service.py`."""
 
     record: BackupRecord
     directories: list[str]
 
     @property
     def refusal(self) -> str | None: ...
-
-    def observations(self) -> tuple[BackupObservation, ...]: ...
 
     async def set_schedule(
         self,
@@ -143,8 +141,8 @@ class Backups(Protocol):
 
 
 class Domain(Protocol):
-    """What the console and the health check use of `services/certificates/service.py`. It returns
-    an address only while the port is open and a valid certificate covers the name."""
+    """What the console uses of `services/certificates/service.py`. It returns an address only while
+    the port is open and a valid certificate covers the name."""
 
     def s3_url(self) -> str | None: ...
 
@@ -154,37 +152,19 @@ class Domain(Protocol):
 
     def public_websites(self) -> list[dict[str, str | None]] | None: ...
 
-    def problems(self) -> tuple[tuple[str, str], ...]: ...
-
 
 class MirrorStates(Protocol):
-    """What the health check and the metrics use of `services/transfer/mirror/service.py`."""
+    """What the metrics use of `services/transfer/mirror/service.py`."""
 
     def behind(self) -> list[tuple[str, str]]: ...
 
     def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]: ...
 
 
-class DynamicDnsHealth(Protocol):
-    """What the health check uses of `services/dynamic_dns/service.py`."""
-
-    def problem(self) -> str | None: ...
-
-
-class UpdateHealth(Protocol):
-    """What the health check uses of `services/auto_update/service.py`."""
-
-    def available(self) -> str | None: ...
-
-    def failed_version(self) -> str | None: ...
-
-    def problem(self) -> str | None: ...
-
-
 class SystemUpdateHealth(Protocol):
-    """What the health check and the status use of `services/system_update/service.py`."""
+    """What the metrics and the status use of `services/system_update/service.py`."""
 
-    def problems(self) -> list[tuple[ConditionKind, dict[str, Any]]]: ...
+    def problems(self) -> dict[ConditionKind, Detail | None]: ...
 
     async def status(self) -> SystemUpdateStatus: ...
 
@@ -192,16 +172,10 @@ class SystemUpdateHealth(Protocol):
 BACKUP_SCHEDULES: Final[ServiceKey[Backups]] = ServiceKey()
 DOMAIN: Final[ServiceKey[Lazy[Domain]]] = ServiceKey()
 MIRROR_STATES: Final[ServiceKey[Lazy[MirrorStates]]] = ServiceKey()
-UPDATE_HEALTH: Final[ServiceKey[Lazy[UpdateHealth]]] = ServiceKey()
 SYSTEM_UPDATES: Final[ServiceKey[SystemUpdateHealth]] = ServiceKey()
 """Only a flashed box has it."""
-DYNAMIC_DNS_HEALTH: Final[ServiceKey[Lazy[DynamicDnsHealth]]] = ServiceKey()
 FOLDER_JOBS: Final[ServiceKey[Lazy[FolderJobs]]] = ServiceKey()
 SECONDS_SINCE_UNDERVOLTAGE: Final[ServiceKey[Callable[[], float | None]]] = ServiceKey()
-ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
-"""Returns the condition and the reason of each failing way to reach the owner."""
-IMPORT_OUTAGE: Final[ServiceKey[Callable[[], tuple[float, str] | None]]] = ServiceKey()
-"""Returns for how many seconds an import has waited for its source, and why."""
 HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()
 """Returns whether `admin` can log in on this node or on a connected one."""
 
@@ -264,46 +238,6 @@ class AdminContext:
     @property
     def backups(self) -> Backups | None:
         return self.services.find(BACKUP_SCHEDULES)
-
-    @property
-    def mirrors(self) -> Lazy[MirrorStates] | None:
-        return self.services.find(MIRROR_STATES)
-
-    def mirrors_behind(self) -> list[tuple[str, str]]:
-        """Return the name of each mirror that is behind, or "*" for all, and the reason."""
-        if (mirrors := self.mirrors) and mirrors.error:
-            return [("*", mirrors.error)]
-        return mirrors.loaded.behind() if mirrors and mirrors.loaded else []
-
-    def dynamic_dns_problem(self) -> str | None:
-        if (service := self.services.find(DYNAMIC_DNS_HEALTH)) is None:
-            return None
-        return service.error if service.loaded is None else service.loaded.problem()
-
-    def seconds_since_undervoltage(self) -> float | None:
-        seconds = self.services.find(SECONDS_SINCE_UNDERVOLTAGE)
-        return None if seconds is None else seconds()
-
-    def outages(self) -> tuple[tuple[ConditionKind, float, str], ...]:
-        of_import = self.services.find(IMPORT_OUTAGE)
-        found = {
-            ConditionKind.ROUTER_PORT_CLOSED: self.router_port and self.router_port.outage(),
-            ConditionKind.IMPORT_WAITING: of_import and of_import(),
-        }
-        return tuple((kind, *outage) for kind, outage in found.items() if outage)
-
-    def alert_failures(self) -> tuple[tuple[ConditionKind, str], ...]:
-        failures = self.services.find(ALERT_FAILURES)
-        return () if failures is None else tuple(failures())
-
-    def system_problems(self) -> tuple[tuple[ConditionKind, dict[str, Any]], ...]:
-        system = self.services.find(SYSTEM_UPDATES)
-        return () if system is None else tuple(system.problems())
-
-    @property
-    def updates(self) -> UpdateHealth | None:
-        service = self.services.find(UPDATE_HEALTH)
-        return None if service is None else service.loaded
 
     def require_mesh(self) -> Mesh:
         if self.mesh is None:

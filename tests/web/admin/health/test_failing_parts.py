@@ -9,15 +9,17 @@ from dataclasses import replace
 
 import pytest
 
+from garage_lite.appliance.outages import START_FAILED
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import DiskFull, StorageFailed
-from garage_lite.core.health.conditions import ConditionKind, HealthCondition
+from garage_lite.core.health.conditions import DISK_FULL
 from garage_lite.core.health.disks import DiskEvent, DiskRole
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.tasks import in_background
 from garage_lite.services.alerts import mail, monitor
-from garage_lite.services.alerts.dispatcher import Dispatcher
+from garage_lite.services.alerts.dispatcher import FAILURE_KINDS, Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.alerts.operations import destinations
 from garage_lite.services.alerts.outbox import FAILURES_MAX, Outbox
@@ -197,7 +199,7 @@ async def test_a_test_alert_makes_a_failing_peer_try_again(lone):
         before = destinations(lone.context).revision("webhook")
         await lone.do("SendTestAlert")
         assert destinations(lone.context).revision("webhook") == before
-        about = HealthCondition(ConditionKind.WEBHOOK_FAILED, "ab" * 32)
+        about = HealthCondition(FAILURE_KINDS["webhook"], "ab" * 32)
         await EventLog(lone.context.settings, about.node).add(
             [HealthEvent(1, Transition.BEGUN, about)]
         )
@@ -206,7 +208,7 @@ async def test_a_test_alert_makes_a_failing_peer_try_again(lone):
 
 
 def test_rejected_alerts_go_before_a_new_one_and_do_not_delay_it():
-    about = HealthCondition(ConditionKind.START_FAILED, "a")
+    about = HealthCondition(START_FAILED, "a")
     first, second, third, last = (HealthEvent(n, Transition.BEGUN, about) for n in range(4))
     outbox = Outbox()
     outbox.configure("on")
@@ -226,7 +228,7 @@ def test_rejected_alerts_go_before_a_new_one_and_do_not_delay_it():
 
 
 def test_repeated_failures_are_a_problem_and_a_wrong_clock_drops_no_alert():
-    event = HealthEvent(1, Transition.BEGUN, HealthCondition(ConditionKind.DISK_FULL, "a"))
+    event = HealthEvent(1, Transition.BEGUN, HealthCondition(DISK_FULL, "a"))
     outbox = Outbox()
     outbox.configure("on")
     outbox.add([event], 0)

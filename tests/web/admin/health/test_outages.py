@@ -9,19 +9,16 @@ from urllib.parse import urlsplit
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.health.conditions import (
-    OUTAGE_SECONDS,
-    ConditionKind,
-    HealthCondition,
-    Observations,
-    conditions,
-)
+from garage_lite.core.health.conditions import DISK_FULL, conditions
 from garage_lite.core.health.events import HealthEvent, Transition
+from garage_lite.core.health.kinds import DECLARED, OUTAGE_SECONDS, HealthCondition
 from garage_lite.core.tasks import in_background
 from garage_lite.services.alerts import service as alert_service
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.outbox import UNSENT_MAX, Outbox
+from garage_lite.services.transfer.importing.operations import IMPORTS
+from tests.core.health.services import loaded, observing
 from tests.core.tables_on_disk import TurnedClock
 from tests.outgoing.outages import BUG, FAILURES, outage
 from tests.services.transfer.proxy import FaultyProxy, respond
@@ -35,7 +32,7 @@ __all__ = ["lone"]
 DAY = 24 * 60
 
 
-def event(at_ms=0, turn=Transition.BEGUN, kind=ConditionKind.MIRROR_BEHIND):
+def event(at_ms=0, turn=Transition.BEGUN, kind=DECLARED["mirror_behind"]):
     detail = {"name": "attic", "targets": "m", "reason": "No."}
     return HealthEvent(at_ms, turn, HealthCondition(kind, "a", detail))
 
@@ -199,7 +196,7 @@ def attempts(outbox, minutes, is_accepted):
 
 
 def test_an_alert_that_alone_is_rejected_blocks_no_other_and_is_no_lasting_problem():
-    outbox, bad, good = Outbox(), event(1), event(2, kind=ConditionKind.DISK_FULL)
+    outbox, bad, good = Outbox(), event(1), event(2, kind=DISK_FULL)
     outbox.configure("on")
     outbox.add([bad, good], 0)
     assert attempts(outbox, range(60), lambda _: False).count(good) == 3
@@ -210,7 +207,7 @@ def test_an_alert_that_alone_is_rejected_blocks_no_other_and_is_no_lasting_probl
 
 
 def test_a_flapping_problem_displaces_no_alert_about_a_lasting_one():
-    outbox, lasting = Outbox(), event(kind=ConditionKind.DISK_FULL)
+    outbox, lasting = Outbox(), event(kind=DISK_FULL)
     flapping = [event(n, list(Transition)[n % 2]) for n in range(2 * UNSENT_MAX)]
     outbox.configure("on")
     outbox.add([lasting, *flapping], 0)
@@ -247,10 +244,12 @@ async def test_an_unexpected_error_does_not_end_the_sending(lone, monkeypatch):
         await until_async(lambda: len(ticks) > 1)
 
 
-@pytest.mark.parametrize("kind", [ConditionKind.ROUTER_PORT_CLOSED, ConditionKind.IMPORT_WAITING])
+@pytest.mark.parametrize("kind", [DECLARED["router_port_closed"], DECLARED["import_waiting"]])
 def test_a_wait_is_a_problem_after_an_hour_and_stays_one_after_a_restart(kind):
     def found(seconds, *open_keys):
-        return conditions(Observations("a", 1, (), outages=((kind, seconds, "No."),)), open_keys)
+        job = loaded(outage=(seconds, "No."))
+        seen = observing({IMPORTS: job}, router_port=job.loaded)
+        return [each for each in conditions(seen, open_keys) if each.kind is kind]
 
     (problem,) = found(OUTAGE_SECONDS)
     assert not found(OUTAGE_SECONDS - 1) and found(0, problem.key) == [problem]

@@ -216,6 +216,7 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
         ({"checking": True}, {"checking"}),
         ({"forwardBacklogBytes": 5}, {"forwarding"}),
         ({"troubles": [{"kind": "no_inodes", "detail": {}}, {"kind": "newer"}]}, {"no_inodes"}),
+        ({"troubles": [{"kind": "newer", "detail": {}}]}, {"newer"}),
         (
             {
                 "checking": True,
@@ -228,7 +229,7 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
             {"limit_reached", "copying_paused"},
         ),
     ],
-    ids=["older release", "silent", "checking", "backlog", "trouble", "missing disk", "no room"],
+    ids=["older", "silent", "checking", "backlog", "trouble", "newer", "missing disk", "no room"],
 )
 async def test_what_another_node_reports(lone, answer, expected):
     await lay_out(lone, "a", "b")
@@ -289,10 +290,10 @@ async def test_a_distrusted_clock_does_not_take_writes(lone, monkeypatch):
 async def test_a_loss_is_reported_and_alerted_until_it_is_accepted(lone, kind):
     await lay_out(lone, "z")
     workers, monitor = lone.context.workers, HealthMonitor(lone.context)
-    record, shown = workers.losses.tracker.record, KIND_OF_LOSS[kind].value
+    record, shown = workers.losses.tracker.record, KIND_OF_LOSS[kind].name
 
     async def alerts(language):
-        events = [each for each in await monitor.check() if each.about.kind.value == shown]
+        events = [each for each in await monitor.check() if each.about.kind.name == shown]
         return [message_of(each, language, "").text for each in events]
 
     await record.record(Loss(kind, 1000, ("a cause",)))

@@ -38,6 +38,7 @@ FOR_THREADS: Final = {
     "heap",
     "optional",
     "ports",
+    "text.coded",
     "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",

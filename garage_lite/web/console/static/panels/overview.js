@@ -2,7 +2,7 @@
 import { onNode, read, request, useQuery } from "../api.js";
 import { healthSummary, isMissed, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
-import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
+import { Events, FileSystemWarnings, Health, lacksText, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -13,13 +13,11 @@ import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];
 
-const isAboutSystem = ({ kind }) => /^(kernel|restart|system)_/.test(kind);
-
 async function fetchHealth() {
   const [health, status, current] = await Promise.all([
-    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("ListClusterTroubles"),
+    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("ListClusterTroubles", { details: true }),
   ]);
-  if (current.troubles.some(isAboutSystem)) await loadPanelTexts();
+  if (current.troubles.some(lacksText)) await loadPanelTexts();
   // The event log remembers the start of a long absence across restarts.
   for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
     Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
@@ -28,8 +26,8 @@ async function fetchHealth() {
 }
 
 async function fetchActivity() {
-  const [workers, events] = await Promise.all([onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterEvents")]);
-  if (events.some(isAboutSystem)) await loadPanelTexts();
+  const [workers, events] = await Promise.all([onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterEvents", { details: true })]);
+  if (events.some(lacksText)) await loadPanelTexts();
   return { workers, events };
 }
 
