@@ -33,7 +33,6 @@ RELEASED: Final = {
     "core.disk.block.files": (
         "core.disk.block_files core.disk.block_shelf core.disk.block.file_writer"
     ),
-    "core.disk.block.jobs": "core.disk.block_files",
     "core.disk.lsm.compactor": "core.disk.metadata_background",
     "core.disk.lsm.live_files": "core.disk.metadata_tiers",
     "core.disk.lsm.records": "core.disk.metadata core.disk.waiting core.disk.lsm.store",
@@ -43,6 +42,7 @@ RELEASED: Final = {
     "core.disk.lsm.store": "core.disk.metadata core.disk.waiting",
     "core.disk.lsm.wal_writer": "core.disk.metadata",
     "core.disk.pack.store": "core.disk.block_files",
+    "core.disk.waiting": "core.disk.block_files core.disk.block.jobs",
     "core.net.lan.mdns": "core.cluster.multicast",
     "core.net.lan.port_mapping": "core.cluster.router",
     "core.net.mesh.clock_monitor": "core.cluster.clocks",

@@ -18,7 +18,7 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.lsm.recovery import is_read_only
 from garage_lite.core.disk.monitor import RECHECK_SECONDS, Disk
-from garage_lite.core.errors import DiskUnavailable, StorageFailed
+from garage_lite.core.errors import DiskNotResponding, StorageFailed
 from garage_lite.core.health.disks import TAKES_WRITES, DiskRole
 from garage_lite.core.ports import Files
 from garage_lite.node import METALOG, Node
@@ -64,7 +64,7 @@ async def _until_writable(node: Node, disk: Disk, checks: int) -> None:
     while passed < checks:
         await asyncio.sleep(RECHECK_SECONDS)
         before, passed = passed, 0
-        with suppress(DiskUnavailable, OSError):
+        with suppress(DiskNotResponding, OSError):
             if disk.state in TAKES_WRITES and await disk.run(is_writable):
                 passed = before + 1
 
@@ -79,7 +79,7 @@ async def _count_restart(node: Node, disk: Disk) -> None:
             if len(times) < RESTARTS_MAX:
                 content = encode(_TAG, [*times, clock.now_ms()])
                 return await disk.run(replace_whole, files, disk.path, NAME, content)
-        except (DiskUnavailable, OSError) as error:
+        except (DiskNotResponding, OSError) as error:
             log.debug("The node does not restart yet: %r", error)
             continue
         log.error(

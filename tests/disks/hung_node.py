@@ -45,6 +45,7 @@ class HungNode(Running):
 def faulty_host(monkeypatch):
     """Return a host whose waiters look at their disk often, because its clock jumps."""
     monkeypatch.setattr(monitor.Disk, "seconds_until_stalled", 0.005)
+    monkeypatch.setattr("garage_lite.core.disk.waiting.WATCH_SECONDS", 0.005)
     host = SimHost()
     host.write(CONFIG_FILE, CONFIG.encode())
     host.files, host.clock = FaultyFiles(host.files), JumpingClock()

@@ -43,7 +43,7 @@ GOOD, BAD, OTHER = (noise(seed, 9000) for seed in range(3))
 
 @pytest.fixture
 def files(monkeypatch):
-    monkeypatch.setattr(jobs, "WATCH_SECONDS", 0.002)
+    monkeypatch.setattr("garage_lite.core.disk.waiting.WATCH_SECONDS", 0.002)
     monkeypatch.setattr(Workers, "start", lambda self: None)
     files = FaultyFiles(LocalFiles())
     yield files

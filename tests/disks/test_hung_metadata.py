@@ -178,13 +178,13 @@ async def test_a_job_file_on_a_hung_disk_fails_and_is_not_written_twice_at_once(
         await at_rest(box)
         faulty.hang()
         first = asyncio.create_task(jobs.save("job", 1))
-        await until_async(lambda: box.disk()._begun)
+        await until_async(lambda: box.disk().operations)
         await box.stall(faulty)
         for save in (first, jobs.save("job", 2)):
             with pytest.raises(OSError, match="not responding"):
                 await save
         faulty.recover()
         await at_rest(box)
-        await until_async(lambda: not box.disk()._begun)
+        await until_async(lambda: not box.disk()._runs.is_stalled)
         await jobs.save("job", 3)
         assert await jobs.read("job") == 3

@@ -9,7 +9,6 @@ import pytest
 
 from garage_lite.core.block.placement import slice_of
 from garage_lite.core.disk import monitor
-from garage_lite.core.disk.block import jobs
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import DiskFull, DiskUnavailable
 from garage_lite.core.health.disks import DiskEvent, DiskState
@@ -268,7 +267,7 @@ async def test_a_folder_with_another_owner_stays_reported_until_it_is_given_back
 
 
 async def test_a_hung_disk_holds_up_only_its_own_writers(tmp_path, monkeypatch):
-    monkeypatch.setattr(jobs, "WATCH_SECONDS", 0.01)
+    monkeypatch.setattr("garage_lite.core.disk.waiting.WATCH_SECONDS", 0.01)
     files = FaultyFiles(LocalFiles())
     hung = files.disk(tmp_path / "a")
     async with packed_blocks(files, tmp_path, names=("a", "b"), fsync=False) as store:

@@ -10,6 +10,7 @@ peers or clients.
     footprints       what this node stores for the buckets that have a quota
     monitor          the node's disks and their states
     monitored_files  reports every call and error to the disk that it concerns
+    waiting          waits for a thread's job until its disk stops responding
     unsaved_errors   the disks' I/O errors, while the metadata can't be written
     fs               file system primitives and Linux system information
     lsm              the metadata store: file I/O and background work of the LSM tree

@@ -21,6 +21,7 @@ from blake3 import blake3
 from garage_lite.core import optional
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.disk.unsaved_errors import read_errors, write_errors
+from garage_lite.core.disk.waiting import JobWatch
 from garage_lite.core.errors import DiskNotResponding, DiskUnavailable, NodeError, StorageFailed
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import (
@@ -115,8 +116,8 @@ class Disk:
         self._thread = ThreadPool(1, "disk-check")
         self._calls = ThreadPool(_CALL_THREADS, "disk-call")
         self._brief_call: Future[Any] | None = None
-        self._begun: set[object] = set()
-        self._given_up: set[object] = set()
+        self._runs, self._waits = JobWatch(self, self._calls), JobWatch(self)
+        """Separate, because a function that `run` has given up holds up only the next ones."""
         self._examining: asyncio.Future[None] | None = None
         self._probe_at_us, self._probe_pause_s = 0, 0.0
         self._free_when_full: int | None = None
@@ -218,28 +219,16 @@ class Disk:
             raise self.not_responding()
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Like `asyncio.to_thread`, but on this disk's own threads. See `call` and `wait`.
+        """Like `asyncio.to_thread`, but on this disk's own threads. Raises DiskNotResponding.
 
         A function that was given up ends before another is accepted, so a caller's lock still
         keeps its calls apart.
         """
-        self._given_up &= self._begun
-        if self._given_up or self.is_stalled:
-            raise self.not_responding()
-        token = object()
-
-        def job() -> T:
-            self._begun.add(token)
-            try:
-                return self.call(function, *arguments)
-            finally:
-                self._begun.discard(token)
-
-        try:
-            return await self.wait(asyncio.get_running_loop().run_in_executor(self._calls, job))
-        except DiskNotResponding:
-            self._given_up.add(token)
-            raise
+        self._runs.check_responding()
+        job = asyncio.get_running_loop().run_in_executor(
+            self._calls, self.call, function, *arguments
+        )
+        return await self._runs.result(job, must_finish=False)
 
     def call(self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a blocking function as an operation of this disk.
@@ -259,10 +248,9 @@ class Disk:
         stalled. A job that has not begun is then dropped, and one that has may still take effect.
         """
         try:
-            while not job.done():
+            if not job.done():
                 self.check_responding()
-                await asyncio.wait([job], timeout=self.seconds_until_stalled)
-            return job.result()
+            return await self._waits.result(job, must_finish=False)
         finally:
             job.cancel()
 
@@ -406,6 +394,7 @@ class Disk:
         self._calls.shutdown(wait=False)
         self._thread = ThreadPool(1, "disk-check")
         self._calls = ThreadPool(_CALL_THREADS, "disk-call")
+        self._runs.pools = (self._calls,)
 
 
 def stored_healths(stored: bytes | None) -> dict[str, DiskHealth]:

@@ -29,7 +29,7 @@ from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.disk.pack.index import PackIndex
-from garage_lite.core.errors import DamagedRow, DiskUnavailable, NodeError
+from garage_lite.core.errors import DamagedRow, DiskNotResponding, NodeError
 from garage_lite.core.health.disks import SLOW_SECONDS, STALL_SECONDS
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
@@ -157,7 +157,7 @@ class _DataMark:
         job = partial(self._write, mark, sync=sync)
         writing = self._directory.disk.run(job)
         is_patient = sync and not (mark.has_stopped and self._directory.disk.is_slow)
-        with suppress(TimeoutError, DiskUnavailable):
+        with suppress(TimeoutError, DiskNotResponding):
             await asyncio.wait_for(writing, STALL_SECONDS if is_patient else SLOW_SECONDS)
 
     def _write(self, mark: Mark, *, sync: bool) -> None:

@@ -50,7 +50,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import QuorumRound
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated
 from garage_lite.core.cluster.throttle import Throttle
-from garage_lite.core.disk.block.jobs import WATCH_SECONDS
+from garage_lite.core.disk.waiting import WATCH_SECONDS
 from garage_lite.core.errors import StaleLayout, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup, NodeSet

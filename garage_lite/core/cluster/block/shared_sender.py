@@ -38,7 +38,7 @@ from garage_lite.core.cluster.block.service import (
 from garage_lite.core.cluster.block.shared_service import Answer, Item, SharedService
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumRound
-from garage_lite.core.disk.block.jobs import WATCH_SECONDS
+from garage_lite.core.disk.waiting import WATCH_SECONDS
 from garage_lite.core.errors import StaleLayout, StorageFailed, Unavailable
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
 from garage_lite.core.layout.lookup import Lookup

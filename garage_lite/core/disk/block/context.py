@@ -7,6 +7,7 @@ request. Large blocks are left to the operating system's page cache.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
@@ -21,9 +22,10 @@ from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.blocking_io import BlockIo
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.disk_choice import DiskChoice
-from garage_lite.core.disk.block.jobs import DiskJobs, run_job, timed
+from garage_lite.core.disk.block.jobs import DiskJobs, timed
 from garage_lite.core.disk.block.space import StorageSpace
 from garage_lite.core.disk.monitor import DISK_ERRNOS, SmallState
+from garage_lite.core.disk.waiting import JobWatch
 from garage_lite.core.errors import DiskUnavailable, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
@@ -123,10 +125,10 @@ class BlockContext:
         def jobs(directory: BlockDirectory) -> DiskJobs:
             readers = threads(min(options.threads, options.reads_max), "block-read")
             writers = threads(half, "block-write")
-            return DiskJobs([directory.disk], readers, writers)
+            return DiskJobs(directory.disk, readers, writers)
 
         half = max(options.threads // 2, 1)
-        self._computers = threads(half, "block-compute")
+        self._computers, self._computing = threads(half, "block-compute"), JobWatch(None)
         self._jobs = {each: jobs(each) for each in io.directories.values()}
         self.choice = DiskChoice(io, self.read)
         self.space = StorageSpace(state, options.node[:16], used_bytes, self.choice.is_low)
@@ -150,7 +152,8 @@ class BlockContext:
 
     async def compute(self, job: Callable[[], T]) -> T:
         """Run a job that touches no disk, such as compression."""
-        return await run_job(self._computers, job, "a block was not converted")
+        submit = asyncio.get_running_loop().run_in_executor
+        return await self._computing.result(submit(self._computers, job), must_finish=True)
 
     async def write(self, job: Callable[[], T], what: str, directory: BlockDirectory) -> T:
         """Run a job that changes a directory. Raises DiskUnavailable, DiskFull, StorageFailed."""
@@ -177,7 +180,7 @@ class BlockContext:
 
     def is_available(self, directory: BlockDirectory) -> bool:
         """Return whether a directory's disk is neither missing nor hung, as far as is known."""
-        return directory.is_available and self._jobs[directory].stalled is None
+        return directory.is_available and not self._jobs[directory].is_stalled
 
     def begin_stopping(self) -> None:
         """Shorten the deadlines, so that a disk that hangs does not hold up the shutdown."""

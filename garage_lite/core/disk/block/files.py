@@ -153,8 +153,7 @@ class SingleFiles:
         return left
 
     def _is_hung(self, directory: BlockDirectory) -> bool:
-        jobs = self._context.jobs_of(directory)
-        return jobs.slow is not None or jobs.stalled is not None
+        return directory.disk.is_slow or self._context.jobs_of(directory).is_stalled
 
     async def next_leaf(
         self, directory: BlockDirectory, leaf: int

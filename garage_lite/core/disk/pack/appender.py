@@ -41,7 +41,7 @@ from garage_lite.core.block.pack_format import (
 from garage_lite.core.block.pack_index import PackState
 from garage_lite.core.block.space import PAGE_BYTES
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.disk.block.jobs import DiskJobs, not_responding
+from garage_lite.core.disk.block.jobs import DiskJobs
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
@@ -175,9 +175,9 @@ class PackAppender:
 
     def _start(self, queue: _Queue) -> None:
         jobs, queue.waiting = queue.waiting, []
-        if jobs and (disk := queue.jobs.stalled) is not None:
+        if jobs and queue.jobs.is_stalled:
             while jobs:
-                jobs.pop().done.set_exception(not_responding(disk))
+                jobs.pop().done.set_exception(queue.jobs.refusal())
         queue.is_running = bool(jobs)
         if jobs:
             loop = asyncio.get_running_loop()

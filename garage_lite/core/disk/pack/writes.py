@@ -246,7 +246,7 @@ class PackWrite:
             attempt.abandon(done)
             raise
         finally:
-            del done  # see `wait_for_job`
+            del done  # see `JobWatch.result`
         self.appended += attempt.appended
         return attempt.appended
 
