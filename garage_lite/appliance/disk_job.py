@@ -433,13 +433,14 @@ class DiskJobRunner:
         metadata, listed = disk_plan.directories(text)
         data = [each.path for each in listed]
         copy = MetadataCopy(host, plan, data, accepts_loss=job.accepts_loss)
+        is_made = False
 
         def report(percent: int) -> None:
             self._check_canceled(job)
             job.percent = percent
 
         def make_copy() -> bool:
-            with copy.lock():
+            with copy.locked():
                 job.unreadable = copy.run(report)[:_NAMED_MAX]
                 job.lost = copy.lost[:_NAMED_MAX]
                 if copy.lost and not self._is_appliance:  # The command stores no job.
@@ -449,7 +450,8 @@ class DiskJobRunner:
 
         try:
             await self._wait_for_disks(job)
-            if not await _in_thread(make_copy):
+            is_marked, is_made = await _in_thread(make_copy), True
+            if not is_marked:
                 job.unmarked[plan.metadata] = plan.new_metadata
             if plan.metadata:
                 before = await _in_thread(partial(disk_plan.changes_to_undo, host, text, plan))
@@ -462,9 +464,10 @@ class DiskJobRunner:
                 return  # The new file is in place, although its directory could not be synced.
             job.unmarked.pop(plan.metadata, None)
             job.unreadable, job.lost, job.rollback = [], [], None
-            with contextlib.suppress(OSError):  # The disk may be gone. The next copy removes it.
-                await _in_thread(copy.discard)
-                await _in_thread(partial(disk_plan.withdraw_offer, host, plan))
+            if is_made or self._is_appliance:  # Otherwise it may be another command's copy.
+                with contextlib.suppress(OSError):  # The disk may be gone.
+                    await _in_thread(copy.discard)
+                    await _in_thread(partial(disk_plan.withdraw_offer, host, plan))
             raise
 
     async def _wait_for_disks(self, job: DiskJob) -> None:

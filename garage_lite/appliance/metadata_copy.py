@@ -15,7 +15,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import Final, NamedTuple
 
 from garage_lite.appliance.card_copy import COPY_NAME
@@ -107,15 +107,23 @@ class MetadataCopy:
         self._holes: dict[str, list[int]] = {}
         """The pages that could not be read, by the path of the copy."""
 
-    def lock(self) -> AbstractContextManager[None]:
-        """Keep a node from starting on the original, unless it could not write there anyway."""
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep a node or another copy from using the original, unless neither could write there.
+        After an error, the copy is discarded before the lock is released."""
         old = self._plan.metadata
-        return self._host.lock_node(old) if old and self._host.may_write(old) else nullcontext()
+        with self._host.lock_node(old) if old and self._host.may_write(old) else nullcontext():
+            try:
+                yield
+            except Exception:
+                with suppress(OSError):  # The next attempt removes it.
+                    self.discard()
+                raise
 
     def run(self, report: Callable[[int], None]) -> list[str]:
         """Make a durable copy, and return the paths of the files that are incomplete in it.
 
-        `report` receives the percentage done, and may raise. After any error, call `discard`.
+        `report` receives the percentage done, and may raise. Call it in `locked`.
         """
         files, new = self._files, self._plan.new_metadata
         self.discard()

@@ -16,7 +16,7 @@ from garage_lite.cli.remote import disk_appliance, disk_replace
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.disk.moved_metadata import MOVED_NAME
+from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME
 from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.web.console.wizard import replace_disk
 from garage_lite.web.i18n import translate
@@ -287,3 +287,23 @@ async def test_the_command_leaves_a_job_that_continues_on_the_server(owner) -> N
     has_failed, said = await following
     assert has_failed and "The job continues when the node runs" in said
     assert len(box.paths()[1]) == 2
+
+
+@pytest.mark.parametrize("owner", [ServerCommand], indirect=True)
+async def test_a_command_leaves_the_copy_that_another_one_is_making(owner, monkeypatch) -> None:
+    box = owner.box
+    monkeypatch.setattr(disk_replace, "is_locked", lambda _: False)  # Both have begun at once.
+    for name in (UNFINISHED_NAME, "rpc_secret"):
+        create(box.new / "meta" / name)
+    before = contents(box.root)
+    with locked(f"{box.old}/meta"):
+        has_failed, said = await owner.ask(box.old, box.new)
+    assert has_failed and contents(box.root) == before, said
+
+
+@pytest.mark.parametrize("owner", [ServerCommand], indirect=True)
+async def test_a_failed_copy_leaves_nothing_for_the_command_either(owner) -> None:
+    request = request_for(owner.box, bad_sector())
+    before = contents(owner.box.root)
+    _, said = await owner.ask(*request)
+    assert "add --accept-loss" in said and contents(owner.box.root) == before
