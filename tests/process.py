@@ -22,8 +22,9 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
+from tests.sigv4 import Client, Signer
 from tests.waiting import until
 
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
@@ -85,9 +86,17 @@ class Key:
     access_key: str
     secret_key: str
 
+    @classmethod
+    def of(cls, answer: dict[str, Any]) -> Key:
+        """Return the key in a response of the Admin API."""
+        return cls(answer["accessKeyId"], answer["secretAccessKey"])
+
 
 class NodeProcess:
-    """A node process and its directory. It can be started, stopped and killed repeatedly."""
+    """A node process and its directory. It can be started, stopped and killed repeatedly.
+
+    Leaving a `with` block kills it, whether or not it runs.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -107,9 +116,37 @@ class NodeProcess:
         self.config.chmod(0o600)
         self.process: subprocess.Popen[bytes] | None = None
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    @contextlib.contextmanager
+    def running(self, *, lay_out: bool = True, stop: bool = True) -> Iterator[Self]:
+        """Start the node and give it its role. With `stop`, it must stop cleanly at the end."""
+        with self:
+            self.start()
+            if lay_out:
+                self.lay_out()
+            yield self
+            if stop:
+                self.stop()
+
+    @property
+    def host(self) -> str:
+        return f"127.0.0.1:{self.s3_port}"
+
     @property
     def endpoint(self) -> str:
-        return f"http://127.0.0.1:{self.s3_port}"
+        return f"http://{self.host}"
+
+    def signer(self, key: Key, region: str = REGION) -> Signer:
+        return Signer(self.host, key.access_key, key.secret_key, region)
+
+    def s3_client(self, key: Key, region: str = REGION, **options: Any) -> Client:
+        """Return a client, which the caller closes."""
+        return Client(self.endpoint, self.signer(key, region), **options)
 
     def launch(self) -> None:
         """Start the node without waiting for it."""
@@ -189,8 +226,7 @@ class NodeProcess:
 
     def create_key(self, name: str) -> Key:
         """Create an access key that may create buckets."""
-        key = self.asked("CreateKey", {"name": name, "allow": {"createBucket": True}})
-        return Key(key["accessKeyId"], key["secretAccessKey"])
+        return Key.of(self.asked("CreateKey", {"name": name, "allow": {"createBucket": True}}))
 
     def log_tail(self) -> str:
         return self.log.read_text(errors="replace")[-4000:]

@@ -10,10 +10,11 @@ import datetime
 import hashlib
 import hmac
 import http.client
+import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, Self
 from urllib.parse import quote, urlsplit
 
 UNSIGNED = "UNSIGNED-PAYLOAD"
@@ -92,6 +93,12 @@ class Client:
             else http.client.HTTPSConnection(host, timeout=timeout, context=tls)
         )
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
     def call(
         self,
         method: str,
@@ -113,6 +120,21 @@ class Client:
         except (OSError, http.client.HTTPException):
             self.connection.close()
             raise
+
+    def make_bucket(self, bucket: str) -> None:
+        self.put(bucket, "", b"")
+
+    def put(self, bucket: str, key: str, body: bytes) -> None:
+        """Store an object, which must succeed."""
+        reply = self.call("PUT", bucket, key, body=body)
+        assert reply.status == 200, reply
+
+    def begin_upload(self, bucket: str, key: str) -> str:
+        """Return the id of a new multipart upload."""
+        reply = self.call("POST", bucket, key, "uploads=")
+        found = re.search(rb"<UploadId>([^<]+)<", reply.body)
+        assert found is not None, reply
+        return found[1].decode()
 
     def close(self) -> None:
         self.connection.close()

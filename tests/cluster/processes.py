@@ -87,10 +87,6 @@ class ClusterNode(NodeProcess):
         self.config.write_text(CONFIG.format(**self.settings))
 
     @property
-    def endpoint(self) -> str:
-        return f"http://{self.machine.host}:{self.s3_port}"
-
-    @property
     def host(self) -> str:
         return f"{self.machine.host}:{self.s3_port}"
 

@@ -70,6 +70,10 @@ class Answer:
         """The error code of an error response."""
         return parse(self.body, "Error").value("Code") or ""
 
+    @property
+    def upload_id(self) -> str:
+        return self.xml("InitiateMultipartUploadResult").value("UploadId") or ""
+
     def xml(self, root: str) -> Element:
         return parse(self.body, root)
 
@@ -224,6 +228,10 @@ class S3World(World):
             signed["content-length"] = str(len(body))
         target = f"{path}?{query}" if query else path
         return await self.raw(method, request_bytes(method, target, signed, body or b""))
+
+    async def begin_upload(self, path: str, **options: Any) -> str:
+        """Return the id of a new multipart upload. The options are those of `call`."""
+        return (await self.call("POST", path, "uploads=", **options)).upload_id
 
     async def raw(self, method: str, data: bytes) -> Answer:
         for attempt in range(2):
