@@ -19,7 +19,7 @@ EXPECTED = {bucket: Counters(bucket[0], 10 * bucket[0]) for bucket in BUCKETS}
 """The first bucket is empty, and has no row."""
 
 
-async def fill(w: Replicas) -> None:
+async def plant_counters(w: Replicas) -> None:
     """Store each bucket's counters on a write quorum. The third replica lags."""
     for member in w.members:
         rows = {
@@ -42,7 +42,7 @@ async def round_trips(w: Replicas, by: int) -> float:
 def test_each_replica_gets_one_request_whatever_one_node_does(monkeypatch) -> None:
     async def scenario() -> None:
         async with Replicas(6, copies=3, holding=5) as w:
-            await fill(w)
+            await plant_counters(w)
             for by, peers in ((0, [1, 2, 3, 4]), (5, [0, 1, 2, 3, 4])):
                 w.calls.clear()
                 assert await round_trips(w, by) == 1
@@ -66,7 +66,7 @@ def test_each_replica_gets_one_request_whatever_one_node_does(monkeypatch) -> No
 def test_unknown_counters_are_an_error_and_not_zero() -> None:
     async def scenario() -> None:
         async with Replicas(3) as w:
-            await fill(w)
+            await plant_counters(w)
             w[1].rows.can_serve = lambda key: key != counter_row(BUCKETS[1])
             w[2].rows.can_serve = lambda key: key != counter_row(BUCKETS[2])
             assert await round_trips(w, 0) <= 4  # Each shard still has a quorum.
@@ -84,7 +84,7 @@ def test_unknown_counters_are_an_error_and_not_zero() -> None:
 def test_a_layout_change_moves_the_read_when_the_rows_have_moved() -> None:
     async def scenario() -> None:
         async with Replicas(5, copies=3, holding=3) as w:
-            await fill(w)
+            await plant_counters(w)
             old = w.members[0].layout.history
             await w.move_to(2, 3, 4)
             assert [await round_trips(w, by) for by in (0, 4)] == [1, 1]

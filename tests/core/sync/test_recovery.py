@@ -16,7 +16,7 @@ from garage_lite.core.table.specs import TableGroup
 PLACE = Shard(TableGroup.DATA, 9)
 
 
-def node(number: int) -> NodeId:
+def node_id(number: int) -> NodeId:
     return NodeId(bytes([number]) * 32)
 
 
@@ -25,22 +25,22 @@ def test_enough_others_have_all_that_any_write_quorum_with_this_node_acknowledge
     copies: int,
 ) -> None:
     write = quorums(copies, Consistency.CONSISTENT).write
-    others = [node(n) for n in range(1, copies)]
+    others = [node_id(n) for n in range(1, copies)]
     wanted = RecoverySources(frozenset(others), min(copies - write + 1, copies - 1))
     for merged in combinations(others, wanted.needed):
         assert recovered(wanted, merged, ())
-        for written in combinations([node(0), *others], write):
+        for written in combinations([node_id(0), *others], write):
             assert set(written) & set(merged), "a write that nobody told of"
     for too_few in combinations(others, wanted.needed - 1):
         assert not recovered(wanted, too_few, ()) or len(too_few) == len(others)
 
 
 def test_nodes_that_lost_rows_themselves_count_only_all_together() -> None:
-    wanted = RecoverySources(frozenset({node(1), node(2)}), 2)
-    assert not recovered(wanted, [node(1)], [])
-    assert not recovered(wanted, [], [node(2)])
-    assert recovered(wanted, [node(1)], [node(2)])
-    assert recovered(wanted, [], [node(1), node(2)])
+    wanted = RecoverySources(frozenset({node_id(1), node_id(2)}), 2)
+    assert not recovered(wanted, [node_id(1)], [])
+    assert not recovered(wanted, [], [node_id(2)])
+    assert recovered(wanted, [node_id(1)], [node_id(2)])
+    assert recovered(wanted, [], [node_id(1), node_id(2)])
 
 
 def test_what_is_kept_comes_back_as_it_was() -> None:

@@ -38,7 +38,7 @@ class Packs:
         self.enabled = True
 
 
-async def fill(store):
+async def commit_rows(store):
     for row in ROWS.items():
         await store.commit([row])
     await store.flush()
@@ -49,14 +49,14 @@ def test_a_trial_keeps_the_old_format_until_the_update_is_final():
         files, final = SimFiles(), asyncio.Event()
         store, packs = await open_store(files), Packs(files)
         async with upgrading_format(store, packs.enable, final):
-            await fill(store)
+            await commit_rows(store)
             await asyncio.sleep(10 * RETRY_SECONDS)
             before = await store.snapshot("before")
             assert stored_format(files) == FORMAT_MIN and not packs.enabled
             final.set()
             await asyncio.sleep(1)
             assert packs.enabled
-        await fill(store)
+        await commit_rows(store)
         await store.compact()
         await store.forget_damage()
         after = await store.snapshot("after")
@@ -78,13 +78,13 @@ def test_a_disk_error_delays_the_upgrade_but_not_the_start(error, call):
     async def main():
         files = SimFiles()
         store, packs = await open_store(files), Packs(files, failures=1)
-        await fill(store)
+        await commit_rows(store)
         await asyncio.sleep(1)
         files.fail_if(lambda name, _: error if name == call else 0)
         async with upgrading_format(store, packs.enable, None):
             assert store.format == FORMAT_MIN and not packs.enabled
             files.fail_if(None)
-            await fill(store)
+            await commit_rows(store)
             await asyncio.sleep(RETRY_SECONDS + 1)
             assert store.format == FORMAT and not packs.enabled
             await asyncio.sleep(RETRY_SECONDS)
@@ -96,7 +96,7 @@ def test_a_disk_error_delays_the_upgrade_but_not_the_start(error, call):
 
 async def upgraded(files):
     store, packs = await open_store(files), Packs(files)
-    await fill(store)
+    await commit_rows(store)
     files.mark("filled")
     async with upgrading_format(store, packs.enable, None):
         assert packs.enabled

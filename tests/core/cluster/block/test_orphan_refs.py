@@ -21,7 +21,7 @@ from tests.core.cluster.block.block_cluster import (
     data_id,
     rows_of,
 )
-from tests.core.cluster.block.uploads import A, put
+from tests.core.cluster.block.uploads import A, put_block_before_crash
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward, run
 
@@ -61,7 +61,7 @@ def checks(w: BlockCluster) -> int:
 def test_a_reference_that_nothing_leads_to_goes_with_its_block() -> None:
     async def scenario() -> None:
         async with block_cluster() as w:
-            block = await put(w, rows_of(named(A), len(A), 1))
+            block = await put_block_before_crash(w, rows_of(named(A), len(A), 1))
             await w.quiet()
             await lose_page(w)
             await asyncio.sleep(LEASE_SECONDS - 10)
@@ -80,7 +80,7 @@ def test_a_reference_with_a_page_or_a_writer_stays(state: PendingState | None) -
             rows = rows_of(named(A), len(A), 1)
             if state is not None:
                 rows.append(pending(w, 1, state))
-            block = await put(w, rows)
+            block = await put_block_before_crash(w, rows)
             await w.quiet()
             assert checks(w) == 1
             if state is not None:
@@ -97,7 +97,7 @@ def test_a_page_that_only_others_have_counts() -> None:
 
     async def scenario() -> None:
         async with block_cluster() as w:
-            block = await put(w, rows_of(named(A), len(A), 1))
+            block = await put_block_before_crash(w, rows_of(named(A), len(A), 1))
             await w.quiet()
             key = page_row(BUCKET, data_id(1), end=len(A))
             await w.cluster.nodes[1].run(lambda node: node.metadata.commit([(key, None)]))
@@ -111,7 +111,7 @@ def test_a_page_that_only_others_have_counts() -> None:
 def test_a_note_counts_where_its_reference_has_gone_to_other_nodes(has_page: bool) -> None:
     async def scenario() -> None:
         async with block_cluster(4) as w:
-            block = await put(w, rows_of(named(A), len(A), 1))
+            block = await put_block_before_crash(w, rows_of(named(A), len(A), 1))
             await w.quiet()
             owners = w.holders(block)
             (former,) = {0, 1, 2, 3} - set(owners)
@@ -137,7 +137,7 @@ def test_a_lost_block_is_reported_only_if_stored_data_needs_it(owner: str) -> No
             rows = rows_of(named(A), len(A), 1)
             if owner == "unfinished write":
                 rows.append(pending(w, 1, PendingState.WRITING))
-            block = await put(w, rows)
+            block = await put_block_before_crash(w, rows)
             await w.quiet()
             if owner != "stored data":
                 await lose_page(w)

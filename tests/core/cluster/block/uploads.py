@@ -10,7 +10,7 @@ from tests.core.cluster.block.block_cluster import BlockCluster
 A = noise(1)
 
 
-async def put(w: BlockCluster, rows: list[Change]) -> BlockHash:
+async def put_block_before_crash(w: BlockCluster, rows: list[Change]) -> BlockHash:
     """Store a block with only the rows that were written before the writer crashed."""
     block = named(A)
     await w.cluster.nodes[0].run(lambda node: node.storage.blocks.put(block, [A], rows))

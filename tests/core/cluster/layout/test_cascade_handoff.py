@@ -19,7 +19,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from tests.core.blocks_on_disk import named
 from tests.core.cluster.block.block_cluster import BUCKET, block_cluster, data_id, rows_of
-from tests.core.cluster.block.uploads import A, put
+from tests.core.cluster.block.uploads import A, put_block_before_crash
 from tests.sim.harness.loop import run
 
 STAMP = VersionTimestamp(1, 0, VersionId(data_id(1)))
@@ -41,7 +41,7 @@ def test_a_cascade_deletes_only_data_that_is_certainly_unused(
 ) -> None:
     async def scenario() -> None:
         async with block_cluster(4) as w:
-            block = await put(w, rows_of(named(A), len(A), 1))
+            block = await put_block_before_crash(w, rows_of(named(A), len(A), 1))
             lookup = w.node(0).layout.lookup
             (former,) = [one for one in w.cluster.nodes if not lookup.holds(one.id, BUCKET[0])]
             cascade = Update(cascade_row(BUCKET, data_id(1), CascadeKind.DATA), cause)

@@ -17,7 +17,7 @@ from garage_lite.core.model.objects import VersionKind
 from garage_lite.core.model.rowkeys import Table, object_prefix
 from garage_lite.core.quorum import Consistency
 from tests.core.cluster.replicas import Replicas
-from tests.core.cluster.sync.sample_rows import bucket, reference, version
+from tests.core.cluster.sync.sample_rows import bucket_in, reference, version
 from tests.core.cluster.syncing import Syncing
 from tests.sim.harness.loop import run
 
@@ -56,7 +56,7 @@ class Clients:
         if not self.written:
             return
         (where, key), newest = self._random.choice(list(self.written.items()))
-        prefix = object_prefix(bucket(where), key.encode())
+        prefix = object_prefix(bucket_in(where), key.encode())
         try:
             rows = await self.w[self._random.choice(self.nodes)].versions(prefix)
         except Unavailable:
@@ -85,7 +85,7 @@ class Clients:
 
     async def check_all(self) -> None:
         for where, key in list(self.written):
-            prefix = object_prefix(bucket(where), key.encode())
+            prefix = object_prefix(bucket_in(where), key.encode())
             for node in self.nodes:
                 rows = await self.w[node].versions(prefix)
                 assert rows and rows[0][0] <= self.written[where, key]
@@ -239,7 +239,7 @@ def test_a_question_that_comes_after_the_rows_have_moved_is_asked_again() -> Non
             for number in (0, 1, 2):
                 await w.members[number].store.commit([(row.key, None) for row in rows])
             await w.forget_layout(5, between)
-            assert await w[5].versions(object_prefix(bucket(7), b"k")) == [tuple(rows[0])]
+            assert await w[5].versions(object_prefix(bucket_in(7), b"k")) == [tuple(rows[0])]
             await w.forget_layout(5, between)
             assert await w[5].get(rows[1].key) == b"abc"
 

@@ -21,7 +21,7 @@ def ident(number: int) -> VersionId:
     return VersionId(number.to_bytes(16, "big"))
 
 
-def bucket(partition: int) -> BucketId:
+def bucket_in(partition: int) -> BucketId:
     return BucketId(bytes([partition]) * 32)
 
 
@@ -35,17 +35,17 @@ def version(
     stamp = VersionTimestamp(NOW_US + at, 0, ident(at))
     size = 3 if kind is VersionKind.INLINE else 0
     made = ObjectVersion(stamp, kind, 0, size=size, etag=bytes(16), supersedes=Supersedes.ALL)
-    row = object_row(object_prefix(bucket(where), key.encode()), stamp)
+    row = object_row(object_prefix(bucket_in(where), key.encode()), stamp)
     rows = [Update(row, made.encode())]
     if kind is VersionKind.INLINE:
-        rows.append(Update(inline_row(bucket(where), ident(at)), b"abc"))
+        rows.append(Update(inline_row(bucket_in(where), ident(at)), b"abc"))
     return rows
 
 
 def reference(number: int, *, deleted: bool = False) -> Update:
     block = BlockHash(bytes([number % 256]) + number.to_bytes(31, "big"))
     return Update(
-        block_ref_row(block, DataId(ident(number))), BlockRef(bucket(7), deleted).encode()
+        block_ref_row(block, DataId(ident(number))), BlockRef(bucket_in(7), deleted).encode()
     )
 
 

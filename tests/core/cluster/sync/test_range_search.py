@@ -20,7 +20,7 @@ from garage_lite.core.sync.range_index import END, START
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import TableGroup
 from garage_lite.core.wire.mux import PeerFailed
-from tests.core.cluster.sync.sample_rows import bucket, deletion, ident, version
+from tests.core.cluster.sync.sample_rows import bucket_in, deletion, ident, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
@@ -88,7 +88,7 @@ def test_one_exchange_brings_each_side_what_the_other_had(
         async with Syncing(2) as w:
             if seed % 2:
                 await exchange(w)  # The ranges are then split by writes, and not by a scan.
-            pages = [page_row(bucket(7), DataId(ident(n)), end=1) for n in range(40)]
+            pages = [page_row(bucket_in(7), DataId(ident(n)), end=1) for n in range(40)]
             await store(w, objects(range(80)) + [Update(key, b"") for key in pages[5:]], 0, 1)
             await store(w, [Update(key, b"") for key in pages[:5]], chance.randrange(2))
             await store(w, objects(range(100, 120), "k000040/{}"), chance.randrange(2))

@@ -16,12 +16,12 @@ from garage_lite.core.model.rowkeys import object_prefix, pending_row
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import TableGroup
-from tests.core.cluster.sync.sample_rows import bucket, deletion, ident, reference, version
+from tests.core.cluster.sync.sample_rows import bucket_in, deletion, ident, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
-PREFIX = object_prefix(bucket(7), b"k")
+PREFIX = object_prefix(bucket_in(7), b"k")
 PLACE = Shard(TableGroup.METADATA, 7)
 
 
@@ -274,7 +274,7 @@ def test_a_recovering_node_does_not_say_that_a_version_was_given_up() -> None:
             await settle(w)
             made = version("k", 1, kind=VersionKind.BLOCKS)
             pending = Pending(PendingState.FENCED, 1, node_id(0), b"boot")
-            await w.plant(2, Update(pending_row(bucket(7), DataId(ident(1))), pending.encode()))
+            await w.plant(2, Update(pending_row(bucket_in(7), DataId(ident(1))), pending.encode()))
             with pytest.raises(Fenced):
                 await w[2].rows.write(made, (), WriteFlags.MERGE | WriteFlags.REPAIR)
             await w.sync[2].recovering.begin("a test", stale=False)

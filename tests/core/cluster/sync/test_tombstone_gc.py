@@ -13,7 +13,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.tombstones import RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from garage_lite.core.wire.mux import PeerFailed
-from tests.core.cluster.sync.sample_rows import bucket, deletion, reference, version
+from tests.core.cluster.sync.sample_rows import bucket_in, deletion, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
@@ -142,7 +142,7 @@ def test_an_absent_node_holds_back_only_its_own_partitions() -> None:
             w.cut(3)
             lookup = w.members[0].layout.lookup
             own, other = (
-                next(n for n in range(256) if lookup.holds(node_id(3), bucket(n)[0]) is holds)
+                next(n for n in range(256) if lookup.holds(node_id(3), bucket_in(n)[0]) is holds)
                 for holds in (True, False)
             )
             for number in range(150):

@@ -26,7 +26,7 @@ def rows(key, number, **options):
     return [version(number, key=b"%d" % key, **options), inline(number)]
 
 
-def put(tables, key):
+def start_write(tables, key):
     def stamped(stamp):
         return [Update(object_row(prefix(key), stamp), version(key).value), inline(key)]
 
@@ -34,16 +34,16 @@ def put(tables, key):
 
 
 def put_all(tables):
-    return asyncio.gather(*[put(tables, key) for key in KEYS], return_exceptions=True)
+    return asyncio.gather(*[start_write(tables, key) for key in KEYS], return_exceptions=True)
 
 
-async def get(tables, key):
+async def current_id(tables, key):
     found = await tables.active.current_version(prefix(key))
     return found and found.id
 
 
 def get_all(tables):
-    return asyncio.gather(*[get(tables, key) for key in KEYS], return_exceptions=True)
+    return asyncio.gather(*[current_id(tables, key) for key in KEYS], return_exceptions=True)
 
 
 async def plant(w, nodes, planted):
@@ -51,7 +51,7 @@ async def plant(w, nodes, planted):
         await w.members[node].plant(*planted)
 
 
-async def fill(w):
+async def plant_keys(w):
     await plant(w, range(3), [row for key in KEYS for row in rows(key, key)])
 
 
@@ -71,7 +71,7 @@ async def test_they_cost_the_messages_and_the_record_of_one():
 @simulated
 async def test_a_read_does_not_join_a_round_that_has_begun():
     async with Replicas(3) as w:
-        await fill(w)
+        await plant_keys(w)
         early = get_all(w[0])
         await asyncio.sleep(0.6 * ROUND_TRIP)
         await plant(w, (1, 2), rows(1, 20))
@@ -84,13 +84,13 @@ async def test_a_read_does_not_join_a_round_that_has_begun():
 @simulated
 async def test_only_the_key_that_differs_waits_for_its_repair(holder):
     async with Replicas(3) as w:
-        await fill(w)
+        await plant_keys(w)
         w.cut(2)
         await plant(w, [holder], newer := rows(1, 20))
         with w.taken() as slow:
-            differs = asyncio.create_task(get(w[0], 1))
+            differs = asyncio.create_task(current_id(w[0], 1))
             with w.taken() as fast:
-                assert await asyncio.create_task(get(w[0], 2)) == ident(2)
+                assert await asyncio.create_task(current_id(w[0], 2)) == ident(2)
             assert await differs == ident(20)
         assert (fast.round_trips, slow.round_trips) == (1, 2)
         assert all(w.members[1 - holder].holds(row.key) for row in newer)
@@ -142,7 +142,7 @@ async def test_each_write_is_ordered_after_the_newest_version_of_its_key():
 @simulated
 async def test_a_damaged_key_fails_alone(node, operation):
     async with Replicas(3) as w:
-        await fill(w)
+        await plant_keys(w)
         w.cut(2)
         read = w.members[node].store.with_prefix
 
@@ -183,7 +183,7 @@ async def test_without_a_quorum_all_fail_within_one_deadline(operation):
 @simulated
 async def test_a_write_that_is_cancelled_during_the_read_is_not_sent(count):
     async with Replicas(3) as w:
-        puts = [put(w[0], key) for key in KEYS]
+        puts = [start_write(w[0], key) for key in KEYS]
         await asyncio.sleep(ROUND_TRIP / 2)
         for task in puts[:count]:
             task.cancel()

@@ -97,7 +97,7 @@ def test_gaps_of_no_row_are_no_answer(sent: list[Any]) -> None:
         read_gaps(sent, [b"one", b"two"])
 
 
-def upload(number: int, key: bytes, state: UploadState = UploadState.OPEN) -> Update:
+def upload_update(number: int, key: bytes, state: UploadState = UploadState.OPEN) -> Update:
     row = upload_row(BUCKET, key, ident(number))
     return Update(row, Upload(state, number, "GK1").encode())
 
@@ -107,7 +107,7 @@ async def test_many_folders_of_uploads_are_one_question_to_one_other_node() -> N
     async with Replicas(3) as w:
         keys = [b"%03d/%d" % (folder, number) for folder in range(300) for number in range(5)]
         for member in w.members:
-            await member.plant(*[upload(1, key) for key in keys])
+            await member.plant(*[upload_update(1, key) for key in keys])
         with w.taken() as cost:
             page = await list_uploads(w[1], BUCKET, b"", b"/", None, 1000)
         assert page.prefixes == [b"%03d/" % folder for folder in range(300)]
@@ -121,10 +121,10 @@ async def test_pages_of_uploads_with_folders_are_those_of_a_node_alone() -> None
     async with Replicas(3) as w, Replicas(1) as one:
         for number in range(150):
             key = b"".join(rng.choice([b"a", b"b", b"/"]) for _ in range(4))
-            ended = upload(number, key, UploadState.REMOVED)
+            ended = upload_update(number, key, UploadState.REMOVED)
             for member in rng.sample(w.members, 2):
-                await member.plant(upload(number, key))
-            await one.members[0].plant(upload(number, key))
+                await member.plant(upload_update(number, key))
+            await one.members[0].plant(upload_update(number, key))
             if rng.random() < 0.5:
                 for member in (*rng.sample(w.members, 2), one.members[0]):
                     await member.plant(ended)

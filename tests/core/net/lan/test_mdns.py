@@ -15,14 +15,14 @@ from tests.process import free_ports
 from tests.waiting import until_async
 
 
-def node(name: str, host: str, port: int) -> MdnsResponder:
+def responder_of(name: str, host: str, port: int) -> MdnsResponder:
     offer = ServiceInfo(name, 80, {"st": "new"}, (host,))
     return MdnsResponder("garage", lambda: offer, SystemClock(), port)
 
 
 async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
     (port,) = free_ports(1)
-    one, other = node("one", "127.0.0.2", port), node("other", "127.0.0.3", port)
+    one, other = responder_of("one", "127.0.0.2", port), responder_of("other", "127.0.0.3", port)
     await one.start()
     await until_async(lambda: len(one.neighbours()) == 1)
     await other.start()
@@ -40,7 +40,7 @@ async def test_nodes_hear_each_other_and_share_out_the_names() -> None:
 async def test_what_another_program_here_says_takes_no_name() -> None:
     """avahi announces the same host name, with addresses that the node has not seen yet."""
     (port,) = free_ports(1)
-    one = node("one", "127.0.0.2", port)
+    one = responder_of("one", "127.0.0.2", port)
     claim = address_record(("garage", "local"), "fe80::1", 120)
     said = encode(DnsMessage(answers=(claim,), is_response=True))
     names = []

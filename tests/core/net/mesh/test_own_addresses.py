@@ -16,7 +16,7 @@ from garage_lite.system import SystemClock, SystemEntropy
 LAN, UNIQUE_LOCAL, GLOBAL = "192.168.1.11", "fd00::11", "2a01:e0a::11"
 
 
-def node(hosts=(LAN, UNIQUE_LOCAL, GLOBAL), bound="::", **settings):
+def local_node(hosts=(LAN, UNIQUE_LOCAL, GLOBAL), bound="::", **settings):
     mesh = MeshSettings(b"s" * 32, TcpAddress(bound, 3901), **settings)
     key = key_from_seed(bytes(32))
     return LocalNode(mesh, key, SystemClock(), SystemEntropy(), lambda: list(hosts))
@@ -27,12 +27,12 @@ def hosts_of(addresses):
 
 
 def test_peers_on_an_ipv4_link_learn_the_public_ipv6_address():
-    assert hosts_of(node().own_addresses(LAN)) == [LAN, GLOBAL]
-    assert hosts_of(node().published_addresses()) == [LAN, UNIQUE_LOCAL, GLOBAL]
+    assert hosts_of(local_node().own_addresses(LAN)) == [LAN, GLOBAL]
+    assert hosts_of(local_node().published_addresses()) == [LAN, UNIQUE_LOCAL, GLOBAL]
 
 
 def test_a_node_that_listens_on_ipv4_only_gives_no_ipv6_address():
-    only = node(bound="0.0.0.0")
+    only = local_node(bound="0.0.0.0")
     assert hosts_of(only.own_addresses(LAN)) == hosts_of(only.published_addresses()) == [LAN]
 
 
@@ -40,11 +40,11 @@ def test_a_node_that_listens_on_ipv4_only_gives_no_ipv6_address():
     "setting", [{"public": TcpAddress(LAN, 3901)}, {"subnet": "192.168.0.0/16"}, {"bound": LAN}]
 )
 def test_a_configured_address_is_not_joined_by_ipv6(setting):
-    assert hosts_of(node(**setting).own_addresses(LAN)) == [LAN]
+    assert hosts_of(local_node(**setting).own_addresses(LAN)) == [LAN]
 
 
 def test_many_local_addresses_do_not_crowd_out_the_external_ones():
-    crowded = node([*(f"172.{n}.0.1" for n in range(16, 32)), GLOBAL])
+    crowded = local_node([*(f"172.{n}.0.1" for n in range(16, 32)), GLOBAL])
     crowded.mapped, crowded.name = TcpAddress("8.8.4.1", 40_000), "attic.example.org"
     found = [str(each) for each in crowded.published_addresses()]
     assert len(found) == ADDRESSES_MAX

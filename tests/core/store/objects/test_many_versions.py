@@ -52,7 +52,7 @@ def old(number: int) -> ObjectVersion:
     return ObjectVersion(stamp, VersionKind.INLINE, number, 1, bytes(16), null=False)
 
 
-async def fill(w: World) -> None:
+async def plant_versions(w: World) -> None:
     """Write the versions as if put one by one, the oldest before versioning was enabled."""
     prefix = object_prefix(w.bucket.id, KEY)
     rows: list[tuple[bytes, bytes | None]] = []
@@ -73,7 +73,7 @@ async def fill(w: World) -> None:
 @pytest.fixture
 async def many(tmp_path: Path) -> AsyncIterator[World]:
     async with World(tmp_path) as world:
-        await fill(world)
+        await plant_versions(world)
         world.versioning(Versioning.ENABLED)
         yield world
 
