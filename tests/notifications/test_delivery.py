@@ -25,8 +25,8 @@ from tests.web.admin.conftest import lone
 __all__ = ["hook", "lone"]
 
 
-@pytest_asyncio.fixture
-async def node(lone, hook, monkeypatch):
+@pytest_asyncio.fixture(name="node")
+async def delivering_node(lone, hook, monkeypatch):
     """A node that delivers the deletions in the bucket `hook` to the target `hook`."""
     monkeypatch.setattr(notifications, "FIRST_RETRY_SECONDS", 0.01)
     await connect(lone, "hook", hook.url)

@@ -14,10 +14,5 @@ pytestmark = pytest.mark.tier("slow")
 
 @pytest.mark.timeout(600)
 def test_a_short_sequence(tmp_path):
-    node = ConsoleNode(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
+    with ConsoleNode(tmp_path).running(stop=False) as node:
         asyncio.run(Story(Real(node), SEED_OFFSET).run(12))
-    finally:
-        node.kill()

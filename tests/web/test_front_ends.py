@@ -116,16 +116,12 @@ def started(tmp_path_factory):
     node.config.write_text(
         f'{config}\n[s3_web]\nbind_addr = "127.0.0.1:{port}"\nroot_domain = ".web"'
     )
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         home = Home(node, port)
         about = {"x-amz-tagging": "use=own", "x-amz-meta-mtime": "1000000000"}
         home.stored = home.owner("PUT", "in/file", about, CONTENT).headers
         home.stored |= home.owner("HEAD", "in/file", {}).headers
         yield home
-    finally:
-        node.kill()
 
 
 @pytest.fixture

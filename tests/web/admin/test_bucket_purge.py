@@ -34,8 +34,8 @@ class Attacked(Versioned):
         return await self.purge(after, "PreviewBucketPurge", **more)
 
 
-@pytest.fixture
-async def bucket(lone):
+@pytest.fixture(name="bucket")
+async def attacked_bucket(lone):
     made = Attacked(lone, await lone.bucket())
     await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
     return made

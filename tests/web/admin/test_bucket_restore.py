@@ -23,14 +23,9 @@ from tests.core.store.objects.customer_keys import KEY as CUSTOMER_KEY
 from tests.objects import Bytes, put
 from tests.waiting import until_async
 from tests.web.admin.conftest import CHUNK_BYTES
-from tests.web.admin.versioned_bucket import Versioned
-
-
-@pytest.fixture
-async def bucket(lone):
-    made = Versioned(lone, await lone.bucket())
-    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
-    return made
+from tests.web.admin.versioned_bucket import (
+    versioned_bucket,  # noqa: F401
+)
 
 
 def counts(job):

@@ -4,21 +4,15 @@ import pytest
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.model import former_names
-from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.workers import bucket_restore
 from tests.core.store.versions.histories import Histories
-from tests.web.admin.versioned_bucket import Versioned
+from tests.web.admin.versioned_bucket import (
+    versioned_bucket,  # noqa: F401
+)
 
 medium = pytest.mark.tier("medium")
 AROUND = "doc>a a>b b>c c>d d>e e>doc"
-
-
-@pytest.fixture
-async def bucket(lone):
-    made = Versioned(lone, await lone.bucket())
-    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
-    return made
 
 
 async def purge_warnings(bucket, after):

@@ -48,7 +48,7 @@ async def switch(bucket, operation, enabled):
     return await bucket.do(operation, {"bucketId": bucket.hex, "enabled": enabled})
 
 
-async def fill(bucket, seed):
+async def write_random_history(bucket, seed):
     """Write and delete at random. Return each key's sizes, oldest first, with None for a marker."""
     chance, history = random.Random(seed), {}
     for size in range(1, 40):
@@ -71,7 +71,7 @@ async def responses(bucket, operation):
 @pytest.mark.parametrize("seed", range(3))
 async def test_scans_agree_with_the_history_across_pages(lone, seed):
     bucket = await new_bucket(lone)
-    history = await fill(bucket, seed)
+    history = await write_random_history(bucket, seed)
     parts = [part async for part in responses(bucket, "GetBucketVersionUsage")]
     old = [size for sizes in history.values() for size in sizes[:-1] if size]
     assert sum(part["oldVersions"] for part in parts) == len(old)
@@ -109,10 +109,10 @@ async def test_undelete_removes_only_the_markers_above_the_last_version(lone, mo
 @pytest.mark.parametrize("versioning", ["off", "enabled", "suspended"])
 async def test_emptying_never_uncovers_a_version_and_leaves_nothing(lone, versioning):
     bucket = await new_bucket(lone, versioning != "off")
-    await fill(bucket, 1)
+    await write_random_history(bucket, 1)
     if versioning == "suspended":
         await switch(bucket, "SetBucketVersioning", False)
-        await fill(bucket, 2)
+        await write_random_history(bucket, 2)
     for _ in range(5):
         await lone.context.uploads.create(CreateUploadRequest(bucket.row, b"big", "app"))
     before, parts = await bucket.state(), []

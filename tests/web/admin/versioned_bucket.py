@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.tags import from_attributes, from_document, initial_attributes
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.sse_c import CustomerKey
@@ -67,3 +70,10 @@ class Versioned:
 
     async def restore(self, to, confirm=True, **more):
         return await self.ended(await self.start(to, confirm=confirm, **more))
+
+
+@pytest.fixture(name="bucket")
+async def versioned_bucket(lone):
+    made = Versioned(lone, await lone.bucket())
+    await lone.context.buckets.set_versioning(made.id, Versioning.ENABLED)
+    return made

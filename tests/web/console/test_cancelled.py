@@ -21,19 +21,15 @@ pytestmark = pytest.mark.tier("slow")
 VIDEO = random.Random(1).randbytes(24_000_000)
 
 
-@pytest.fixture
-def node(tmp_path):
+@pytest.fixture(name="node")
+def node_with_websites(tmp_path):
     found = ConsoleNode(tmp_path)
     (found.web_port,) = free_ports(1)
     web = f'\n[s3_web]\nbind_addr = "127.0.0.1:{found.web_port}"\nroot_domain = ".web"\n'
     found.config.write_text(found.config.read_text() + web)
-    found.start()
-    try:
-        found.lay_out()
+    with found.running(stop=False):
         found.claim()
         yield found
-    finally:
-        found.kill()
 
 
 def transfers(node):

@@ -16,9 +16,7 @@ def test_every_way_is_refused_and_a_new_root_domain_shows_its_conflicts(tmp_path
     node, (port,) = NodeProcess(tmp_path), free_ports(1)
     config = node.config.read_text() + f'\n[s3_web]\nbind_addr = "127.0.0.1:{port}"\n'
     node.config.write_text(config)
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         owner = new_member(node, "owner", administrator=True)
         ann = new_member(node, "ann", createBucket=True, quota=10**6)
         publish(owner, "shop.web.localhost")
@@ -66,5 +64,3 @@ def test_every_way_is_refused_and_a_new_root_domain_shows_its_conflicts(tmp_path
         node.cli("bucket", "alias", conflict["alias"], "recipes")
         node.cli("bucket", "unalias", conflict["alias"])
         assert "websiteConflicts" not in ann.ask("GET", "/v2/GetBucketInfo", id=own)
-    finally:
-        node.kill()

@@ -73,9 +73,7 @@ def test_earlier_metadata_brings_back_no_login_that_was_ended(tmp_path):
         "UpdateAccount": {"disabled": True},
         "DeleteAccount": {},
     }  # fmt: skip
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         for name in (*endings, "stays"):
             new_member(node, name)
         phones = [phone_of(node, name) for name in (*endings, "stays")]
@@ -91,5 +89,3 @@ def test_earlier_metadata_brings_back_no_login_that_was_ended(tmp_path):
         node.start()
         assert [each["state"] for each in node.asked("ListAccounts")] == ["active"] * 5
         assert [phone.status for phone in phones] == [401, 401, 401, 401, 200]
-    finally:
-        node.kill()

@@ -192,13 +192,10 @@ def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):
     node.cli("backup", "create", str(tmp_path / "backup"), timeout=120)
     restored = NodeProcess(tmp_path)
     restored.cli("backup", "restore", str(tmp_path / "backup"), timeout=120)
-    restored.start()
-    try:
+    with restored.running(lay_out=False, stop=False):
         visitor = Visitor(restored)
         assert visitor.log_in("kept").status == 303
         assert visitor.ask("GET", "/v2/ListKeysInfo")[0]["accessKeyId"] == key["accessKeyId"]
-    finally:
-        restored.kill()
 
 
 def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):

@@ -231,7 +231,7 @@ def session(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(NODE_ENVIRONMENT, "GARAGE_LITE_LOG", "debug")
         node = new_node(tmp_path_factory.mktemp("log"))
-    try:
+    with node:
         s, client, key = Session(node), Client(node), node.create_key("app")
         at, _ = client.bucket("site"), client.bucket("other")
         for name in ("index.html", "private"):
@@ -260,8 +260,6 @@ def session(tmp_path_factory):
         node.stop()
         s.log = node.log.read_text()
         return s
-    finally:
-        node.kill()
 
 
 def test_each_line_says_who_and_from_where(session):
@@ -347,8 +345,7 @@ def cancel_download(port, target, headers, how):
 
 
 def test_a_download_cancelled_over_tls_is_no_error(tmp_path):
-    node = new_node(tmp_path, tls=True)
-    try:
+    with new_node(tmp_path, tls=True) as node:
         client = Client(node)
         at = client.bucket("films")
         client.call("PUT", f"{at}/content", bytes(40_000_000), key="all/video")
@@ -367,6 +364,4 @@ def test_a_download_cancelled_over_tls_is_no_error(tmp_path):
         until(lambda: len(gone(node.log.read_text())) == 9, log=node.log_tail)
         assert errors(node.ask("/metrics", {})[1]) == before
         node.stop()
-    finally:
-        node.kill()
     assert not re.search(r" (ERROR|WARN) (web|aiohttp|asyncio)", node.log.read_text())

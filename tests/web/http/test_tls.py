@@ -43,11 +43,11 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Pair]:
 def pair(tmp_path: Path, made: dict[str, Pair]) -> Iterator[Pair]:
     """Provide the certificate and key files in use, initially a copy of the first pair."""
     used = tmp_path / "tls.crt", tmp_path / "tls.key"
-    put(made["first"], used)
+    replace_pair(made["first"], used)
     yield used
 
 
-def put(new: Pair, used: Pair, only: tuple[bool, bool] = (True, True)) -> None:
+def replace_pair(new: Pair, used: Pair, only: tuple[bool, bool] = (True, True)) -> None:
     """Replace each file by a rename, as certificate renewal tools do."""
     for source, target, wanted in zip(new, used, only, strict=True):
         if wanted:
@@ -179,7 +179,7 @@ async def test_a_new_pair_is_shown_to_new_connections(
         port = tls_listener.ports[0]
         assert await seen(port) == der(made["first"][0])
         assert not certificate.refresh(), "nothing has changed"
-        put(made["second"], pair)
+        replace_pair(made["second"], pair)
         assert certificate.refresh()
         assert await seen(port) == der(made["second"][0])
         await tls_listener.stop(1)
@@ -200,14 +200,14 @@ async def test_the_files_are_looked_at_now_and_then_and_when_told(
     monkeypatch.setattr(Certificate, "refresh", refresh)
     certificate, wake = opened(pair), asyncio.Event()
     task = asyncio.create_task(watch_certificates([certificate], wake))
-    put(made["second"], pair)
+    replace_pair(made["second"], pair)
     wake.set()
     async with asyncio.timeout(10):
         assert await read.get()
         monkeypatch.setattr(tls, "RELOAD_CHECK_SECONDS", 0.01)
         wake.set()
         assert not await read.get()
-        put(made["first"], pair)
+        replace_pair(made["first"], pair)
         while not await read.get():
             pass
     task.cancel()
@@ -218,7 +218,7 @@ def test_a_broken_pair_keeps_the_old_one_and_is_told_once(
 ) -> None:
     certificate = opened(pair)
     before = certificate._current
-    put(made["second"], pair, only=(True, False))
+    replace_pair(made["second"], pair, only=(True, False))
     for _ in range(3):
         assert not certificate.refresh()
     assert certificate._current is before
@@ -228,7 +228,7 @@ def test_a_broken_pair_keeps_the_old_one_and_is_told_once(
         assert not certificate.refresh()
     assert len(caplog.records) == 2
     assert str(pair[1]) in caplog.records[1].getMessage()
-    put(made["second"], pair)
+    replace_pair(made["second"], pair)
     assert certificate.refresh()
     assert certificate._current is not before
 

@@ -145,7 +145,7 @@ async def test_names_are_any_text(w: K2vWorld) -> None:
 # --- batches
 
 
-async def fill(w: K2vWorld) -> None:
+async def insert_items(w: K2vWorld) -> None:
     batch = [
         {"pk": pk, "sk": sk, "ct": None, "v": b64(f"{pk}{sk}".encode())}
         for pk in ("a", "b")
@@ -155,7 +155,7 @@ async def fill(w: K2vWorld) -> None:
 
 
 async def test_read_batch_repeats_what_was_asked(w: K2vWorld) -> None:
-    await fill(w)
+    await insert_items(w)
     asked = [{"partitionKey": "a"}, {"partitionKey": "b", "start": "2", "limit": 1}]
     for method, query in (("POST", "search"), ("POST", "search="), ("SEARCH", "")):
         answer = await w.call(method, f"/{BUCKET}", query, asked)
@@ -182,7 +182,7 @@ async def test_read_batch_repeats_what_was_asked(w: K2vWorld) -> None:
 
 
 async def test_both_spellings_are_read(w: K2vWorld) -> None:
-    await fill(w)
+    await insert_items(w)
     for names in (("partitionKey", "singleItem"), ("partition_key", "single_item")):
         asked = [dict(zip(names, ("a", True), strict=True)) | {"start": "2"}]
         (found,) = (await w.call("POST", f"/{BUCKET}", "search", asked)).json
@@ -201,7 +201,7 @@ async def test_both_spellings_are_read(w: K2vWorld) -> None:
 
 
 async def test_filters_of_a_search(w: K2vWorld) -> None:
-    await fill(w)
+    await insert_items(w)
     await w.call("PUT", f"/{BUCKET}/a", "sort_key=2", b"beside")
     (gone,) = (
         await w.call("POST", f"/{BUCKET}", "delete", [{"partitionKey": "a", "prefix": "3"}])
@@ -223,7 +223,7 @@ async def test_filters_of_a_search(w: K2vWorld) -> None:
 
 
 async def test_the_index(w: K2vWorld) -> None:
-    await fill(w)
+    await insert_items(w)
     await w.call("PUT", f"/{BUCKET}/a", "sort_key=2", b"beside")
     answer = (await w.call("GET", f"/{BUCKET}")).json
     assert answer == {
@@ -246,7 +246,7 @@ async def test_the_index(w: K2vWorld) -> None:
 
 @pytest.mark.tier("medium")
 async def test_poll_range(w: K2vWorld) -> None:
-    await fill(w)
+    await insert_items(w)
     for method in ("POST", "SEARCH"):
         first = (await w.call(method, f"/{BUCKET}/a", "poll_range", {"prefix": ""})).json
         assert set(first) == {"items", "seenMarker"}

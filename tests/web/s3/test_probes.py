@@ -6,8 +6,7 @@ import contextlib
 import http.client
 import json
 
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import Client, Signer
+from tests.process import NodeProcess
 
 LIVE, READY, CLUSTER = (f"/minio/health/{name}" for name in ("live", "ready", "cluster"))
 PUBLIC = {
@@ -43,8 +42,7 @@ def test_health_checks_are_truthful_and_leave_the_bucket_usable(tmp_path):
         assert unsigned(node, LIVE, Host="other.s3.localhost")[0] == 404
 
         key = node.create_key("owner")
-        signer = Signer(f"127.0.0.1:{node.s3_port}", key.access_key, key.secret_key, REGION)
-        call = cleanup.enter_context(contextlib.closing(Client(node.endpoint, signer))).call
+        call = cleanup.enter_context(node.s3_client(key)).call
         assert call("PUT", "minio").status == 200
         assert call("GET", "minio", "health/live").status == 404
         assert call("PUT", "minio", "health/live", body=b"stored").status == 200

@@ -41,10 +41,9 @@ async def collect_garbage(w: S3World) -> None:
     w.clock.offset_s = 0
 
 
-async def fill(w: S3World, seed: int) -> int:
+async def fill_disk(w: S3World, seed: int) -> int:
     """Fill the disk and return how many objects fit. Assert that PUT and UploadPart then fail."""
-    begun = await w.call("POST", "/bucket/mp", "uploads=")
-    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+    upload = await w.begin_upload("/bucket/mp")
     for number in range(OBJECTS_MAX):
         content = pattern(OBJECT_BYTES, seed + number)
         answer = await w.call("PUT", f"/bucket/{number}", body=content)
@@ -68,7 +67,7 @@ async def test_deletions_make_room(tmp_path: Path) -> None:
             assert (await w.call("PUT", "/bucket")).status == 200
             fitted = []
             for turn in range(3):
-                count = await fill(w, 1000 * turn)
+                count = await fill_disk(w, 1000 * turn)
                 fitted.append(count)
                 for number in range(count):
                     assert (await w.call("DELETE", f"/bucket/{number}")).status == 204

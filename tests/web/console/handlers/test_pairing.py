@@ -46,29 +46,20 @@ class Visitor:
             return answer.status, json.loads(answer.read())
 
 
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[ConsoleNode]:
+@pytest.fixture(name="node")
+def unclaimed_node(tmp_path: Path) -> Iterator[ConsoleNode]:
     directory = tmp_path / "node"
     directory.mkdir()
-    found = ConsoleNode(directory)
-    found.start()
-    try:
-        found.lay_out()
+    with ConsoleNode(directory).running(stop=False) as found:
         yield found
-    finally:
-        found.kill()
 
 
 @pytest.fixture
 def box(tmp_path: Path) -> Iterator[Appliance]:
     directory = tmp_path / "box"
     directory.mkdir()
-    found = Appliance(directory)
-    found.start()
-    try:
+    with Appliance(directory).running(lay_out=False, stop=False) as found:
         yield found
-    finally:
-        found.kill()
 
 
 def zones(visitor: Visitor) -> list[str]:
@@ -125,13 +116,10 @@ def test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined(
     finally:
         old.stop()
     shutil.copytree(old.storage, new.directory / "state" / "storage")
-    new.start()
-    try:
+    with new.running(lay_out=False, stop=False):
         wanted = {"host": "127.0.0.1", "port": new.console_port, "zone": "cellar"}
         asked = {**wanted, "code": new.setup_code()}
         status, told = Visitor(node).ask("POST", "/api/pairing/adopt", asked)
-    finally:
-        new.kill()
     assert status == 503 and "data of a node of another cluster" in told["message"]
 
 

@@ -27,7 +27,7 @@ def home(node):
     return SimpleNamespace(admin=admin, ann=ann, bucket=bucket, at=f"/api/objects/{bucket}")
 
 
-def upload(home, key):
+def put_photo(home, key):
     return home.admin.ask("PUT", f"{home.at}/content", b"photo" * 1000, key=key)["content"]
 
 
@@ -37,7 +37,7 @@ def offer(home, visitor, key, content, image=IMAGE, width=4000):
 
 
 def with_thumbnail(home, key, image=IMAGE):
-    return offer(home, home.admin, key, upload(home, key), image).json["thumbnail"]
+    return offer(home, home.admin, key, put_photo(home, key), image).json["thumbnail"]
 
 
 def fetch(home, visitor, key, thumbnail, **query):
@@ -54,7 +54,7 @@ def listed(home, folder):
 
 
 def test_it_is_shown_only_for_the_content_that_it_was_made_of(home):
-    content = upload(home, "a/1")
+    content = put_photo(home, "a/1")
     assert listed(home, "a/") == [(content, None)]
     thumbnail = offer(home, home.admin, "a/1", content).json["thumbnail"]
     assert (thumbnail["width"], thumbnail["height"]) == (4000, 3000)
@@ -63,7 +63,7 @@ def test_it_is_shown_only_for_the_content_that_it_was_made_of(home):
     assert listed(home, "a/") == [(content, thumbnail)]
     assert fetch(home, home.admin, "a/1", thumbnail).body == IMAGE
     assert fetch(home, home.admin, "a/1", {"id": "no"}).status == 404
-    newer = upload(home, "a/1")
+    newer = put_photo(home, "a/1")
     assert offer(home, home.admin, "a/1", content).status == 412
     assert fetch(home, home.admin, "a/1", thumbnail).status == 404
     assert listed(home, "a/") == [(newer, None)]

@@ -155,8 +155,7 @@ async def test_conditions_on_tags(w):
 async def test_the_headers_of_a_multipart_upload_are_checked_when_it_is_created(w):
     await w.set_policy(deny("*", "s3:PutObject", Null={"s3:x-amz-acl": "true"}))
     assert (await w.call("POST", "/bucket/m", "uploads=")).status == 403
-    begun = await w.call("POST", "/bucket/m", "uploads=", headers={"x-amz-acl": "private"})
-    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+    upload = await w.begin_upload("/bucket/m", headers={"x-amz-acl": "private"})
     part = await w.call("PUT", "/bucket/m", f"partNumber=1&uploadId={upload}", body=b"x")
     assert part.status == 200
 

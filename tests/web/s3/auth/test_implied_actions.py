@@ -137,8 +137,7 @@ class Case:
     async def send(self, w):
         """Send the request as the guest, on objects that the owner has just written."""
         stored = await w.call("PUT", "/bucket/old", body=CONTENT, headers=RETAINED)
-        begun = await w.call("POST", "/bucket/new", "uploads=")
-        upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+        upload = await w.begin_upload("/bucket/new")
         await w.call("PUT", "/bucket/new", f"partNumber=1&uploadId={upload}", body=CONTENT)
         await w.call("PUT", "/bucket/new", body=CONTENT)
 

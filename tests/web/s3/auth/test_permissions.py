@@ -23,14 +23,7 @@ from garage_lite.web.s3.protocol.operations import (
     Scope,
 )
 from tests.web.forms import post, signed_fields
-from tests.web.s3.auth.matrix import (
-    BUCKET,
-    CELLS,
-    ON_BUCKET,
-    REPAIRS,
-    Cell,
-    Matrix,
-)
+from tests.web.s3.auth.matrix import BUCKET, CELLS, ON_BUCKET, REPAIRS, Cell, Matrix
 from tests.web.world import Answer, S3World, request_bytes
 
 CALLERS = ("anonymous", "stranger", "reader", "writer", "owner", "expired")
@@ -200,7 +193,7 @@ async def by_multipart(w: S3World, key: str, size: int) -> Answer:
     begun = await w.call("POST", path, "uploads=")
     if begun.status != 200:
         return begun
-    upload = f"uploadId={begun.xml('InitiateMultipartUploadResult').value('UploadId')}"
+    upload = f"uploadId={begun.upload_id}"
     part = await w.call("PUT", path, f"partNumber=1&{upload}", body=b"x" * size)
     etag = part.headers.get("etag", "")
     parts = (

@@ -29,10 +29,9 @@ async def w(tmp_path):
         yield world
 
 
-async def begin_upload(w, key):
+async def open_public_upload(w, key):
     """Start a public multipart upload, and return the query that completes it."""
-    begun = await w.call("POST", f"/bucket/{key}", "uploads=", headers=PUBLIC)
-    query = f"uploadId={begun.xml('InitiateMultipartUploadResult').value('UploadId')}"
+    query = "uploadId=" + await w.begin_upload(f"/bucket/{key}", headers=PUBLIC)
     await w.call("PUT", f"/bucket/{key}", f"partNumber=1&{query}", body=CONTENT)
     return query
 
@@ -45,7 +44,7 @@ async def publish(w, prefix):
     fields = {"key": form, "acl": "public-read"}
     rules = [{"bucket": "bucket"}, {"key": form}, {"acl": "public-read"}]
     await post(w, fields | signed_fields(w.key, rules))
-    await w.call("POST", f"/bucket/{parts}", await begin_upload(w, parts), body=PARTS)
+    await w.call("POST", f"/bucket/{parts}", await open_public_upload(w, parts), body=PARTS)
     await w.call("PUT", f"/bucket/{later}", body=CONTENT)
     await w.call("PUT", f"/bucket/{later}", "acl=", body=b"", headers=PUBLIC)
     return keys
@@ -64,7 +63,7 @@ async def test_switching_acls_on_again_republishes_nothing(w, off):
         keys = await publish(w, turn)
         await w.set_ownership("BucketOwnerPreferred")
         assert await statuses(w, keys) == {200}, "ACLs stayed on"
-        unfinished = await begin_upload(w, "unfinished")
+        unfinished = await open_public_upload(w, "unfinished")
         marker = (await w.call("DELETE", f"/bucket/{keys[0]}")).headers["x-amz-version-id"]
 
         await (w.set_ownership(off) if off else w.call("DELETE", "/bucket", "ownershipControls="))

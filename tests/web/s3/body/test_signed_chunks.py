@@ -33,7 +33,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-async def put(
+async def put_in_chunks(
     w: S3World,
     form: ChunkedVariant,
     spoil: bytes = b"",
@@ -79,7 +79,7 @@ async def put(
 async def test_signed_chunks_are_stored_without_their_frame(
     w: S3World, form: ChunkedVariant
 ) -> None:
-    assert (await put(w, form)).status == 200
+    assert (await put_in_chunks(w, form)).status == 200
     got = await w.call("GET", "/bucket/k", headers={"x-amz-checksum-mode": "ENABLED"})
     assert got.body == CONTENT
     assert "content-encoding" not in got.headers
@@ -100,7 +100,7 @@ async def test_signed_chunks_are_stored_without_their_frame(
 async def test_one_wrong_signature_and_nothing_is_stored(
     w: S3World, form: ChunkedVariant, spoil: bytes
 ) -> None:
-    refused = await put(w, form, spoil)
+    refused = await put_in_chunks(w, form, spoil)
     assert (refused.status, refused.code) == (403, "SignatureDoesNotMatch")
     assert (await w.call("GET", "/bucket/k")).status == 404
 
@@ -125,10 +125,10 @@ async def test_changed_content_of_a_large_chunk_is_not_stored(
     w: S3World, count: int, extra: dict[str, str]
 ) -> None:
     chunks = chunks_with_marker(count)
-    refused = await put(w, ChunkedVariant.SIGNED, CHANGED, chunks, extra=extra)
+    refused = await put_in_chunks(w, ChunkedVariant.SIGNED, CHANGED, chunks, extra=extra)
     assert (refused.status, refused.code) == (403, "SignatureDoesNotMatch")
     assert (await w.call("GET", "/bucket/k", headers=extra)).status == 404
-    assert (await put(w, ChunkedVariant.SIGNED, b"", chunks, extra=extra)).status == 200
+    assert (await put_in_chunks(w, ChunkedVariant.SIGNED, b"", chunks, extra=extra)).status == 200
     assert (await w.call("GET", "/bucket/k", headers=extra)).body == b"".join(chunks)
 
 
@@ -137,10 +137,10 @@ async def test_changed_content_of_a_part_is_not_stored(w: S3World) -> None:
     begun = await w.call("POST", "/bucket/k", query="uploads=")
     upload = "uploadId=" + re.findall(r"<UploadId>([^<]+)<", begun.body.decode())[0]
     chunks, query = chunks_with_marker(20), f"partNumber=1&{upload}"
-    refused = await put(w, ChunkedVariant.SIGNED, CHANGED, chunks, query)
+    refused = await put_in_chunks(w, ChunkedVariant.SIGNED, CHANGED, chunks, query)
     assert (refused.status, refused.code) == (403, "SignatureDoesNotMatch")
     assert b"<Part>" not in (await w.call("GET", "/bucket/k", query=upload)).body
-    assert (await put(w, ChunkedVariant.SIGNED, b"", chunks, query)).status == 200
+    assert (await put_in_chunks(w, ChunkedVariant.SIGNED, b"", chunks, query)).status == 200
     assert b"<Part>" in (await w.call("GET", "/bucket/k", query=upload)).body
 
 
@@ -155,5 +155,7 @@ async def test_large_chunks_are_not_hashed_on_the_event_loop(
         update(self, data)
 
     monkeypatch.setattr(ChunkSignatures, "update", recording)
-    assert (await put(w, ChunkedVariant.SIGNED, b"", chunks_with_marker(40))).status == 200
+    assert (
+        await put_in_chunks(w, ChunkedVariant.SIGNED, b"", chunks_with_marker(40))
+    ).status == 200
     assert threads and threading.current_thread() not in threads

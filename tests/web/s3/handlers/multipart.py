@@ -7,8 +7,7 @@ from tests.web.world import S3World
 
 async def begin(w: S3World, **headers: str) -> str:
     spelled = {name.replace("_", "-"): value for name, value in headers.items()}
-    answer = await w.call("POST", "/bucket/k", "uploads=", headers=spelled)
-    return answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
+    return await w.begin_upload("/bucket/k", headers=spelled)
 
 
 async def put_part(w: S3World, upload: str, number: int, content: bytes) -> str:

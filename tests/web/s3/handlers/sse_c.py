@@ -29,11 +29,10 @@ KEY, OTHER = key(b"k"), key(b"o")
 
 
 async def begin(w: S3World, headers: Mapping[str, str]) -> str:
-    answer = await w.call("POST", "/bucket/k", "uploads=", headers=headers)
-    return answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
+    return await w.begin_upload("/bucket/k", headers=headers)
 
 
-async def put_part(
+async def put_part_with_key(
     w: S3World, upload: str, number: int, content: bytes | None, headers: Mapping[str, str]
 ) -> Answer:
     query = f"partNumber={number}&uploadId={upload}"
@@ -45,5 +44,5 @@ async def complete(w: S3World, upload: str, etags: list[str]) -> Answer:
     return await w.call("POST", "/bucket/k", f"uploadId={upload}", body=body)
 
 
-async def get(w: S3World, name: str, headers: Mapping[str, str], part: str = "") -> Answer:
+async def get_with_key(w: S3World, name: str, headers: Mapping[str, str], part: str = "") -> Answer:
     return await w.call("GET", f"/bucket/{name}", part, headers=headers)

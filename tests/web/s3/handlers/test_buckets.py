@@ -81,8 +81,7 @@ async def test_mc_learns_from_head_that_a_secret_is_wrong(w: S3World) -> None:
 
 
 async def test_unfinished_uploads_go_with_the_bucket(w: S3World) -> None:
-    begun = await w.call("POST", "/bucket/k", "uploads=")
-    upload = f"uploadId={begun.xml('InitiateMultipartUploadResult').value('UploadId')}"
+    upload = "uploadId=" + await w.begin_upload("/bucket/k")
     assert (await w.call("PUT", "/bucket/k", f"partNumber=1&{upload}", body=b"x")).status == 200
     await w.call("PUT", "/bucket/other", body=b"x")
     assert (await w.call("DELETE", "/bucket")).code == "BucketNotEmpty"
@@ -268,8 +267,7 @@ async def test_copying_needs_the_right_to_read_the_source(w: S3World) -> None:
     assert (await w.call("PUT", "/mine", key=thief)).status == 200
     source = {"x-amz-copy-source": "/bucket/secret"}
     assert (await w.call("PUT", "/mine/k", headers=source, key=thief)).status == 403
-    started = await w.call("POST", "/mine/k", "uploads=", key=thief)
-    upload_id = started.xml("InitiateMultipartUploadResult").value("UploadId")
+    upload_id = await w.begin_upload("/mine/k", key=thief)
     query = f"partNumber=1&uploadId={upload_id}"
     assert (await w.call("PUT", "/mine/k", query, headers=source, key=thief)).status == 403
 

@@ -187,8 +187,7 @@ async def test_copies_and_uploads_tell_too_when_they_go(w: S3World) -> None:
     told = (await w.call("PUT", "/bucket/k", body=b"x")).headers["x-amz-expiration"]
     copied = await w.call("PUT", "/bucket/l", headers={"x-amz-copy-source": "/bucket/k"})
     assert copied.headers["x-amz-expiration"] == told
-    begun = (await w.call("POST", "/bucket/m", "uploads=")).xml("InitiateMultipartUploadResult")
-    upload = f"uploadId={begun.value('UploadId')}"
+    upload = "uploadId=" + await w.begin_upload("/bucket/m")
     etag = (await w.call("PUT", "/bucket/m", f"partNumber=1&{upload}", body=b"x")).headers["etag"]
     body = complete_xml((1, etag))
     for _ in range(2):
@@ -210,7 +209,7 @@ async def test_an_upload_announces_when_a_rule_aborts_it(w: S3World) -> None:
     body = configuration(rule(f"<ID>old&#10;x-added: 1</ID>{ABORT}", where="<Prefix>go/</Prefix>"))
     await w.call("PUT", "/bucket", "lifecycle=", body=body)
     begun = await w.call("POST", "/bucket/go/1", "uploads=")
-    upload = begun.xml("InitiateMultipartUploadResult").value("UploadId")
+    upload = begun.upload_id
     listed = await w.call("GET", "/bucket/go/1", f"uploadId={upload}")
     today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
     for answer in (begun, listed):

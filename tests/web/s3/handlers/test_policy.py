@@ -37,7 +37,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-async def put(w: S3World, body: bytes) -> Answer:
+async def put_policy(w: S3World, body: bytes) -> Answer:
     return await w.call("PUT", "/bucket", "policy=", body=body)
 
 
@@ -51,7 +51,7 @@ async def test_a_prefix_is_opened_and_closed_again(w: S3World) -> None:
     below = {"StringLike": {"s3:prefix": "open/*"}}
     read = READ | {"Resource": [f"{ARN}/open/*", f"{ARN}/page.html"]}
     text = policy(read, LIST | {"Condition": below}, Id="open")
-    assert (await put(w, text)).status == 204
+    assert (await put_policy(w, text)).status == 204
     assert (await w.call("GET", "/bucket", "policy=")).body == text
     status = (await w.call("GET", "/bucket", "policyStatus=")).xml("PolicyStatus")
     assert status.value("IsPublic") == "true"
@@ -81,10 +81,10 @@ async def test_what_mc_sets_for_downloads(w: S3World, beginning: str) -> None:
     both = LIST | {"Action": ["s3:GetBucketLocation", "s3:ListBucket"]}
     read = READ | {"Action": ["s3:GetObject"], "Resource": [f"{ARN}/{beginning}*"]}
     assert (await ask(w, "/bucket?location")).code == "AccessDenied"
-    assert (await put(w, policy(LIST, read))).status == 204
+    assert (await put_policy(w, policy(LIST, read))).status == 204
     assert (await ask(w, "/bucket?location")).code == "AccessDenied"
     statements = [where, listing, read] if beginning else [both, read]
-    assert (await put(w, policy(*statements))).status == 204
+    assert (await put_policy(w, policy(*statements))).status == 204
     assert b">garage</LocationConstraint>" in (await ask(w, "/bucket?location")).body
     assert (await ask(w, "/bucket/open/a")).body == b"open/a"
     assert (await ask(w, "/bucket?prefix=open/")).status == 200
@@ -95,10 +95,10 @@ async def test_what_mc_sets_for_downloads(w: S3World, beginning: str) -> None:
 async def test_a_resource_that_no_action_applies_to(w: S3World) -> None:
     """Many policies name both the bucket and its objects in each statement, which AWS allows."""
     both = [ARN, f"{ARN}/*"]
-    assert (await put(w, policy(LIST | {"Resource": both}))).status == 204
+    assert (await put_policy(w, policy(LIST | {"Resource": both}))).status == 204
     assert (await ask(w, "/bucket")).status == 200
     assert (await ask(w, "/bucket/secret")).code == "AccessDenied"
-    assert (await put(w, policy(READ | {"Resource": both}))).status == 204
+    assert (await put_policy(w, policy(READ | {"Resource": both}))).status == 204
     assert (await ask(w, "/bucket")).code == "AccessDenied"
     assert (await ask(w, "/bucket/secret")).status == 200
 
@@ -124,7 +124,7 @@ async def test_a_bucket_that_everybody_may_list(w: S3World) -> None:
 
 
 async def test_nobody_says_how_a_browser_takes_an_object(w: S3World) -> None:
-    await put(w, policy(READ))
+    await put_policy(w, policy(READ))
     refused = await ask(w, "/bucket/secret?response-content-type=text/html")
     assert (refused.status, refused.code) == (400, "InvalidRequest")
     versions = await ask(w, "/bucket/secret?versionId=null")
@@ -132,7 +132,7 @@ async def test_nobody_says_how_a_browser_takes_an_object(w: S3World) -> None:
 
 
 async def test_an_sdk_without_a_key(w: S3World) -> None:
-    await put(w, policy(READ, LIST))
+    await put_policy(w, policy(READ, LIST))
     s3 = boto3.client(
         "s3",
         endpoint_url=f"http://{w.host}",
@@ -209,8 +209,8 @@ async def test_what_would_not_be_enforced_is_refused(w: S3World, statement: Any)
 async def refused(w: S3World, body: bytes, status: int, code: str) -> None:
     """Assert that the policy `body` is rejected, and that the previous policy stays in effect."""
     before = policy(READ | {"Resource": f"{ARN}/open/a"})
-    assert (await put(w, before)).status == 204
-    answer = await put(w, body)
+    assert (await put_policy(w, before)).status == 204
+    answer = await put_policy(w, body)
     assert (answer.status, answer.code) == (status, code)
     assert (await w.call("GET", "/bucket", "policy=")).body == before
     assert (await ask(w, "/bucket/secret")).status == 403

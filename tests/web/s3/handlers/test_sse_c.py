@@ -21,8 +21,8 @@ from tests.web.s3.handlers.sse_c import (
     OTHER,
     begin,
     complete,
-    get,
-    put_part,
+    get_with_key,
+    put_part_with_key,
     source_key,
 )
 from tests.web.world import Answer, S3World
@@ -42,7 +42,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
 
 async def parts(w: S3World, upload: str) -> int:
     """Return the number of parts of an upload."""
-    answer = await get(w, "k", NONE, f"uploadId={upload}")
+    answer = await get_with_key(w, "k", NONE, f"uploadId={upload}")
     return len(list(answer.xml("ListPartsResult").all("Part")))
 
 
@@ -58,13 +58,13 @@ async def encrypted_upload(w: S3World) -> None:
     """Upload two encrypted parts and complete them as /bucket/k."""
     answer = await w.call("POST", "/bucket/k", "uploads=", headers=KEY)
     check_encrypted(answer, KEY)
-    upload = answer.xml("InitiateMultipartUploadResult").value("UploadId") or ""
+    upload = answer.upload_id
     etags = []
     for number, content in ((1, ONE), (2, TWO)):
-        answer = await put_part(w, upload, number, content, KEY)
+        answer = await put_part_with_key(w, upload, number, content, KEY)
         check_encrypted(answer, KEY)
         assert answer.headers["etag"] != f'"{md5(content).hexdigest()}"'
-        again = await put_part(w, upload, number, content, KEY)
+        again = await put_part_with_key(w, upload, number, content, KEY)
         assert again.headers["etag"] == answer.headers["etag"]
         etags.append(answer.headers["etag"])
     assert (await complete(w, upload, etags)).status == 200
@@ -73,13 +73,13 @@ async def encrypted_upload(w: S3World) -> None:
 async def test_an_encrypted_upload_is_read_with_its_key(w: S3World) -> None:
     await encrypted_upload(w)
     whole = ONE + TWO
-    answer = await get(w, "k", KEY)
+    answer = await get_with_key(w, "k", KEY)
     check_encrypted(answer, KEY)
     assert answer.body == whole
     for first, last in ((0, 0), (999, 1000), (3100, 3300), (3200, 3200), (5299, 5299), (1, 5298)):
-        ranged = await get(w, "k", {**KEY, "range": f"bytes={first}-{last}"})
+        ranged = await get_with_key(w, "k", {**KEY, "range": f"bytes={first}-{last}"})
         assert (ranged.status, ranged.body) == (206, whole[first : last + 1])
-    second = await get(w, "k", KEY, "partNumber=2")
+    second = await get_with_key(w, "k", KEY, "partNumber=2")
     assert (second.status, second.body) == (206, TWO)
     head = await w.call("HEAD", "/bucket/k", headers=KEY)
     check_encrypted(head, KEY)
@@ -94,19 +94,19 @@ async def test_an_encrypted_upload_stays_shut_without_its_key(
 ) -> None:
     await encrypted_upload(w)
     for more in (NONE, {"range": "bytes=3000-3300"}):
-        answer = await get(w, "k", {**sent, **more})
+        answer = await get_with_key(w, "k", {**sent, **more})
         assert (answer.status, answer.code) == (400, "InvalidRequest")
         assert answer.headers.get("content-range") is None
-    assert (await get(w, "k", sent, "partNumber=1")).status == 400
+    assert (await get_with_key(w, "k", sent, "partNumber=1")).status == 400
     assert (await w.call("HEAD", "/bucket/k", headers=sent)).status == 400
     wanted = {"x-amz-object-attributes": "ETag,ObjectSize", **sent}
-    assert (await get(w, "k", wanted, "attributes=")).status == 400
+    assert (await get_with_key(w, "k", wanted, "attributes=")).status == 400
 
 
 async def test_nothing_of_the_plain_bytes_reaches_the_disk(w: S3World) -> None:
     content = b"a secret that must not be found " * 100
     upload = await begin(w, KEY)
-    etag = (await put_part(w, upload, 1, content, KEY)).headers["etag"]
+    etag = (await put_part_with_key(w, upload, 1, content, KEY)).headers["etag"]
     await w.call("PUT", "/bucket/small", body=content[:64], headers=KEY)
     await complete(w, upload, [etag])
     stored = file_contents(w.directory).values()
@@ -123,8 +123,8 @@ async def test_a_part_must_go_with_its_upload(w: S3World) -> None:
         (encrypted, OTHER, b"did not match the ones used originally"),
         (plain, KEY, b"initiate did not request encryption"),
     ):
-        put = await put_part(w, upload, 1, ONE, sent)
-        copy = await put_part(w, upload, 1, None, {**copied, **sent})
+        put = await put_part_with_key(w, upload, 1, ONE, sent)
+        copy = await put_part_with_key(w, upload, 1, None, {**copied, **sent})
         for answer in (put, copy):
             assert (answer.status, answer.code) == (400, "InvalidRequest")
             assert text in answer.body
@@ -153,17 +153,17 @@ async def test_a_copy_changes_the_key(
     assert answer.status == 200, answer.body
     if after:
         check_encrypted(answer, after)
-    got = await get(w, "b", after)
+    got = await get_with_key(w, "b", after)
     assert (got.body, got.headers["x-amz-meta-m"]) == (content, "1")
     plain_etag = f'"{md5(content).hexdigest()}"'
     assert (got.headers["etag"] == plain_etag) == (not after)
-    assert (await get(w, "a", before)).body == content
+    assert (await get_with_key(w, "a", before)).body == content
     if after != before:
-        assert (await get(w, "b", before)).status == 400
+        assert (await get_with_key(w, "b", before)).status == 400
     # The source can be deleted, because the copy has its own data.
     assert (await w.call("DELETE", "/bucket/a")).status == 204
     await w.cascade()
-    assert (await get(w, "b", after)).body == content
+    assert (await get_with_key(w, "b", after)).body == content
     await w.call("DELETE", "/bucket/b")
     await w.nothing_left()
 
@@ -172,10 +172,10 @@ async def test_an_object_is_encrypted_and_decrypted_in_place(w: S3World) -> None
     await w.call("PUT", "/bucket/a", body=ONE)
     itself = {"x-amz-copy-source": "/bucket/a"}
     assert (await w.call("PUT", "/bucket/a", headers={**itself, **KEY})).status == 200
-    assert (await get(w, "a", NONE)).status == 400
+    assert (await get_with_key(w, "a", NONE)).status == 400
     back = await w.call("PUT", "/bucket/a", headers={**itself, **source_key(b"k")})
     assert back.status == 200
-    assert (await get(w, "a", NONE)).body == ONE
+    assert (await get_with_key(w, "a", NONE)).body == ONE
 
 
 async def test_a_copy_needs_the_key_of_its_source(w: S3World) -> None:
@@ -190,9 +190,9 @@ async def test_a_copy_needs_the_key_of_its_source(w: S3World) -> None:
     ):
         headers = {"x-amz-copy-source": f"/bucket/{source}", **sent}
         assert (await w.call("PUT", "/bucket/b", headers=headers)).status == status
-        assert (await get(w, "b", NONE)).status == 404
+        assert (await get_with_key(w, "b", NONE)).status == 404
         if sent != KEY:
-            assert (await put_part(w, upload, 1, None, headers)).status == status
+            assert (await put_part_with_key(w, upload, 1, None, headers)).status == status
     assert await parts(w, upload) == 0
 
 
@@ -209,17 +209,17 @@ async def test_a_part_copied_changes_the_key(
     headers = {"x-amz-copy-source": "/bucket/a", **after}
     if before:
         headers |= source_key(b"k")
-    whole = await put_part(w, upload, 1, None, headers)
+    whole = await put_part_with_key(w, upload, 1, None, headers)
     assert whole.status == 200, whole.body
     headers["x-amz-copy-source-range"] = "bytes=900-2100"
-    stretch = await put_part(w, upload, 2, None, headers)
+    stretch = await put_part_with_key(w, upload, 2, None, headers)
     etags = [one.xml("CopyPartResult").value("ETag") or "" for one in (whole, stretch)]
     if after:
         check_encrypted(whole, after)
     assert (etags[1] == f'"{md5(ONE[900:2101]).hexdigest()}"') == (not after)
     assert (await complete(w, upload, etags)).status == 200
-    assert (await get(w, "k", after)).body == ONE + ONE[900:2101]
-    ranged = await get(w, "k", {**after, "range": "bytes=3150-3250"})
+    assert (await get_with_key(w, "k", after)).body == ONE + ONE[900:2101]
+    ranged = await get_with_key(w, "k", {**after, "range": "bytes=3150-3250"})
     assert ranged.body == (ONE + ONE[900:2101])[3150:3251]
 
 
@@ -227,6 +227,6 @@ async def test_an_encrypted_upload_is_a_source_too(w: S3World) -> None:
     await encrypted_upload(w)
     headers = {"x-amz-copy-source": "/bucket/k", **source_key(b"k")}
     assert (await w.call("PUT", "/bucket/b", headers=headers)).status == 200
-    copy = await get(w, "b", NONE)
+    copy = await get_with_key(w, "b", NONE)
     assert copy.body == ONE + TWO
     assert copy.headers["etag"] == f'"{md5(ONE + TWO).hexdigest()}"'

@@ -12,7 +12,14 @@ from garage_lite.core.model.objects import Encryption
 from garage_lite.core.store.objects.sse_c import CustomerKey, check_key
 from tests.core.store.world import pattern
 from tests.web.s3.handlers.post_forms import send
-from tests.web.s3.handlers.sse_c import KEY, begin, complete, get, put_part, source_key
+from tests.web.s3.handlers.sse_c import (
+    KEY,
+    begin,
+    complete,
+    get_with_key,
+    put_part_with_key,
+    source_key,
+)
 from tests.web.site.world import SiteWorld
 from tests.web.world import S3World
 
@@ -53,30 +60,32 @@ def read_headers(mode):
 async def test_an_object_is_read_back_and_its_etag_is_the_md5(w, size):
     content = pattern(size, 3)
     put = await w.call("PUT", "/bucket/k", body=content, headers=SSE)
-    got, head = await get(w, "k", {}), await w.call("HEAD", "/bucket/k")
+    got, head = await get_with_key(w, "k", {}), await w.call("HEAD", "/bucket/k")
     assert got.body == content
     for answer in (put, got, head):
         assert mode_of(answer) == "sse-s3"
         assert answer.headers["etag"] == f'"{md5(content).hexdigest()}"'
     if size:
-        assert (await get(w, "k", {"range": "bytes=7-2500"})).body == content[7:2501]
-    assert (await get(w, "k", KEY)).code == "InvalidRequest"
-    assert (await get(w, "k", SSE)).status == 200
+        assert (await get_with_key(w, "k", {"range": "bytes=7-2500"})).body == content[7:2501]
+    assert (await get_with_key(w, "k", KEY)).code == "InvalidRequest"
+    assert (await get_with_key(w, "k", SSE)).status == 200
 
 
 async def test_a_multipart_upload_keeps_the_encryption_that_it_began_with(w):
     await set_default(w)
     upload = await begin(w, {})
     await w.call("DELETE", "/bucket", "encryption=")
-    parts = [await put_part(w, upload, n, part, {}) for n, part in enumerate((ONE, TWO), 1)]
+    parts = [
+        await put_part_with_key(w, upload, n, part, {}) for n, part in enumerate((ONE, TWO), 1)
+    ]
     assert parts[0].headers["etag"] == f'"{md5(ONE).hexdigest()}"'
-    assert (await put_part(w, upload, 3, TWO, KEY)).code == "InvalidRequest"
-    assert (await put_part(w, upload, 3, TWO, SSE)).status == 200
+    assert (await put_part_with_key(w, upload, 3, TWO, KEY)).code == "InvalidRequest"
+    assert (await put_part_with_key(w, upload, 3, TWO, SSE)).status == 200
     done = await complete(w, upload, [part.headers["etag"] for part in parts])
     assert {mode_of(answer) for answer in (*parts, done)} == {"sse-s3"}
-    assert (await get(w, "k", {})).body == ONE + TWO
-    assert (await get(w, "k", {}, "partNumber=2")).body == TWO
-    assert (await get(w, "k", {"range": "bytes=3000-3499"})).body == (ONE + TWO)[3000:3500]
+    assert (await get_with_key(w, "k", {})).body == ONE + TWO
+    assert (await get_with_key(w, "k", {}, "partNumber=2")).body == TWO
+    assert (await get_with_key(w, "k", {"range": "bytes=3000-3499"})).body == (ONE + TWO)[3000:3500]
 
 
 @pytest.mark.tier("medium")
@@ -87,9 +96,9 @@ async def test_copies_in_every_direction(w):
         copied |= source_key(b"k") if source == "sse-c" else {}
         copy = await w.call("PUT", "/bucket/copy", headers=copied | MODES[target])
         upload = await begin(w, MODES[target])
-        part = await put_part(w, upload, 1, None, copied | read_headers(target))
+        part = await put_part_with_key(w, upload, 1, None, copied | read_headers(target))
         done = await complete(w, upload, [part.xml("CopyPartResult").value("ETag")])
-        reads = [await get(w, name, read_headers(target)) for name in ("copy", "k")]
+        reads = [await get_with_key(w, name, read_headers(target)) for name in ("copy", "k")]
         assert [each.body for each in reads] == [content, content]
         assert {mode_of(answer) for answer in (copy, part, done, *reads)} == {target}
 
@@ -97,9 +106,9 @@ async def test_copies_in_every_direction(w):
 async def test_the_default_applies_to_later_writes_only(w):
     await w.call("PUT", "/bucket/old", body=ONE)
     assert (await set_default(w, configuration(more=bucket_key("true")))).status == 200
-    rule = (await get(w, "", {}, "encryption=")).xml("ServerSideEncryptionConfiguration")
+    rule = (await get_with_key(w, "", {}, "encryption=")).xml("ServerSideEncryptionConfiguration")
     assert rule.child("Rule").value("BucketKeyEnabled") == "true"
-    assert mode_of(await get(w, "old", {})) == "plain"
+    assert mode_of(await get_with_key(w, "old", {})) == "plain"
     assert mode_of(await w.call("PUT", "/bucket/new", body=TWO)) == "sse-s3"
     assert mode_of(await w.call("PUT", "/bucket/own", body=TWO, headers=KEY)) == "sse-c"
     assert mode_of(await send(w)) == "sse-s3"
@@ -107,11 +116,11 @@ async def test_the_default_applies_to_later_writes_only(w):
     assert mode_of(onto_itself) == "sse-s3"
 
     assert (await w.call("DELETE", "/bucket", "encryption=")).status == 204
-    assert (await get(w, "", {}, "encryption=")).status == 404
+    assert (await get_with_key(w, "", {}, "encryption=")).status == 404
     assert mode_of(await w.call("PUT", "/bucket/later", body=TWO)) == "plain"
     assert mode_of(await send(w, SSE, [SSE])) == "sse-s3"
-    assert (await get(w, "old", {})).body == ONE
-    assert (await get(w, "user/a", {})).body == b"content"
+    assert (await get_with_key(w, "old", {})).body == ONE
+    assert (await get_with_key(w, "user/a", {})).body == b"content"
 
 
 def bucket_key(value):
@@ -154,7 +163,7 @@ async def test_bad_headers_store_nothing(w):
         (SSE | {f"{HEADER}-aws-kms-key-id": "k"}, "InvalidArgument"),
     ]:
         assert (await w.call("PUT", "/bucket/k", body=b"x", headers=headers)).code == code
-    assert (await get(w, "k", {})).code == "NoSuchKey"
+    assert (await get_with_key(w, "k", {})).code == "NoSuchKey"
 
 
 async def test_defaults_are_refused_until_every_node_supports_them(tmp_path):

@@ -150,8 +150,7 @@ async def test_a_copy_has_the_tags_of_its_source_or_new_ones(w: S3World, size: i
 
 
 async def test_an_upload_carries_the_tags_of_its_object(w: S3World) -> None:
-    begun = await w.call("POST", "/bucket/k", "uploads=", headers={"x-amz-tagging": "b=2&a=1"})
-    upload = f"uploadId={begun.xml('InitiateMultipartUploadResult').value('UploadId')}"
+    upload = "uploadId=" + await w.begin_upload("/bucket/k", headers={"x-amz-tagging": "b=2&a=1"})
     part = await w.call("PUT", "/bucket/k", f"partNumber=1&{upload}", body=b"x" * 9000)
     body = complete_xml((1, part.headers["etag"]))
     assert (await w.call("POST", "/bucket/k", upload, body=body)).status == 200

@@ -26,7 +26,7 @@ async def w(tmp_path: Path) -> AsyncIterator[S3World]:
         yield world
 
 
-async def put(w: S3World, content: str, root: str = "WebsiteConfiguration") -> Answer:
+async def put_website(w: S3World, content: str, root: str = "WebsiteConfiguration") -> Answer:
     body = f"<{root}>{content}</{root}>".encode()
     return await w.call("PUT", "/bucket", "website=", body=body)
 
@@ -51,7 +51,7 @@ async def test_put_get_delete(w: S3World) -> None:
         "<HttpRedirectCode>200</HttpRedirectCode></Redirect></RoutingRule>"
         "</RoutingRules>"
     )
-    assert (await put(w, content)).status == 200
+    assert (await put_website(w, content)).status == 200
     stored: WebsiteDocument = w.names.resolve("bucket").website.value
     assert stored == {
         "index_document": "start.html",
@@ -97,7 +97,7 @@ def test_what_is_written_can_be_read(shown: WebsiteDocument) -> None:
 
 
 async def test_defaults_are_garages(w: S3World) -> None:
-    assert (await put(w, "<ErrorDocument><Key>e</Key></ErrorDocument>")).status == 200
+    assert (await put_website(w, "<ErrorDocument><Key>e</Key></ErrorDocument>")).status == 200
     assert w.names.resolve("bucket").website.value["index_document"] == "index.html"
 
 
@@ -160,7 +160,7 @@ async def test_only_an_owner_may(w: S3World) -> None:
     ],
 )
 async def test_refused(w: S3World, content: str, code: str) -> None:
-    answer = await put(w, content)
+    answer = await put_website(w, content)
     assert (answer.status, answer.code) == (400, code)
     assert w.names.resolve("bucket").website.value is None
 
@@ -182,5 +182,5 @@ async def test_hostile_documents(w: S3World, body: bytes) -> None:
 
 
 async def test_rules_without_children_are_no_rules(w: S3World) -> None:
-    assert (await put(w, f"{INDEX}<RoutingRules/>")).status == 200
+    assert (await put_website(w, f"{INDEX}<RoutingRules/>")).status == 200
     assert "rules" not in w.names.resolve("bucket").website.value
