@@ -1,4 +1,4 @@
-"""A real node, its command line and S3 clients, for the tests of bucket protection."""
+"""A real node's command line and S3 clients, for the tests of bucket protection."""
 
 from __future__ import annotations
 
@@ -11,19 +11,7 @@ from botocore.exceptions import ClientError
 
 from garage_lite.cli import main
 from tests.clients.conftest import Site, boto_client
-from tests.process import Key, NodeProcess
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    node = NodeProcess(tmp_path_factory.mktemp("node"))
-    node.start()
-    try:
-        node.lay_out()
-        yield node
-        node.stop()
-    finally:
-        node.kill()
+from tests.process import Key
 
 
 @pytest.fixture

@@ -25,8 +25,7 @@ def test_policy_block_and_acls(tmp_path, capsys):
 
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject"}
     policy = {"Id": "\x9b", "Statement": statement | {"Resource": "arn:aws:s3:::inbox/in/*"}}
-    node.start()
-    try:
+    with node.running(lay_out=False):
         command = ["-c", str(node.config)]
         assert main([*command, "node", "id", "-q"]) == 0
         node_id = capsys.readouterr().out[:16]
@@ -61,6 +60,3 @@ def test_policy_block_and_acls(tmp_path, capsys):
         assert bucket("object-acls", "inbox") == "ACLs on objects: disabled\n"
         assert bucket("object-acls", "inbox", "--enable") == "ACLs on objects: enabled\n"
         assert "ObjectWriter" in bucket("info", "inbox")
-        node.stop()
-    finally:
-        node.kill()

@@ -67,14 +67,8 @@ def test_unclear_times_are_refused(central_europe, text, message):
 
 @pytest.fixture
 def process(tmp_path):
-    node = NodeProcess(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(tmp_path).running() as node:
         yield node
-        node.stop()
-    finally:
-        node.kill()
 
 
 @pytest.mark.tier("slow")

@@ -44,18 +44,15 @@ class Owner:
 @pytest.fixture
 def owner(tmp_path, capsys):
     (tmp_path / "node").mkdir()
-    node = NodeProcess(tmp_path / "node")
-    node.start()
-    try:
-        node.lay_out()
-        with closing(boto_client(Site(node.endpoint, node.create_key("app")))) as s3:
-            s3.create_bucket(Bucket="safe")
-            owner = Owner(node, s3, capsys)
-            assert "no cluster key yet" in owner.run("cluster-key", "list")
-            owner.put("first")
-            yield owner
-    finally:
-        node.kill()
+    with (
+        NodeProcess(tmp_path / "node").running(stop=False) as node,
+        closing(boto_client(Site(node.endpoint, node.create_key("app")))) as s3,
+    ):
+        s3.create_bucket(Bucket="safe")
+        owner = Owner(node, s3, capsys)
+        assert "no cluster key yet" in owner.run("cluster-key", "list")
+        owner.put("first")
+        yield owner
 
 
 def test_keys_come_back_from_a_kit_and_from_a_backup(owner, tmp_path, monkeypatch):

@@ -11,11 +11,9 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.cli.grammar import COMMANDS
 from garage_lite.cli.shell.command import JSON
-from tests.cli.node_commands import node
 from tests.clients.conftest import Site, boto_client
+from tests.node_fixtures import node_of_module  # noqa: F401
 from tests.process import Key
-
-__all__ = ["node"]
 
 SHOWING = {
     " ".join(path): command

@@ -25,7 +25,7 @@ def key(**more: Any) -> dict[str, Any]:
     }
 
 
-def bucket(**more: Any) -> dict[str, Any]:
+def bucket_info(**more: Any) -> dict[str, Any]:
     return {
         "id": BUCKET_ID,
         "created": CREATED,
@@ -213,7 +213,7 @@ def test_key_import_needs_a_yes(node: FakeNode, cli: Cli) -> None:
 def test_bucket_info(node: FakeNode, cli: Cli) -> None:
     rights = {"read": True, "write": True, "owner": True}
     owner = {"accessKeyId": KEY_ID, "name": "app", "permissions": rights}
-    node.answers["GetBucketInfo"] = bucket(keys=[{**owner, "bucketLocalAliases": []}])
+    node.answers["GetBucketInfo"] = bucket_info(keys=[{**owner, "bucketLocalAliases": []}])
     assert cli("bucket", "info", "photos")[1] == text(f"""
         ==== BUCKET INFORMATION ====
         Bucket:          {BUCKET_ID}
@@ -233,7 +233,7 @@ def test_bucket_info(node: FakeNode, cli: Cli) -> None:
 
 
 def test_bucket_info_with_everything(node: FakeNode, cli: Cli) -> None:
-    node.answers["GetBucketInfo"] = bucket(
+    node.answers["GetBucketInfo"] = bucket_info(
         bytes=1_200_000,
         objects=12,
         globalAliases=["photos", "pics"],
@@ -297,7 +297,7 @@ def test_bucket_info_with_rules(node: FakeNode, cli: Cli) -> None:
         {"Status": "Disabled", "Prefix": "", "Expiration": {"Date": "2027-01-01T00:00:00.000Z"}},
         {"ID": "c", "Status": "Enabled", "Filter": {}, **old},
     ]
-    node.answers["GetBucketInfo"] = bucket(
+    node.answers["GetBucketInfo"] = bucket_info(
         websiteAccess=True,
         websiteConfig=site,
         corsRules=cors,
@@ -363,7 +363,7 @@ def test_bucket_list(node: FakeNode, cli: Cli) -> None:
 
 def test_the_single_page_switch_keeps_the_other_settings(node: FakeNode, cli: Cli) -> None:
     site = {"indexDocument": "app.html", "errorDocument": "e.html"}
-    shown = bucket(websiteAccess=True, websiteConfig={**site, "singlePage": True})
+    shown = bucket_info(websiteAccess=True, websiteConfig={**site, "singlePage": True})
     node.answers |= {"GetBucketInfo": shown, "UpdateBucket": shown}
     for option, is_on in (("--single-page", True), ("--no-single-page", False)):
         assert "  single-page application:  true\n" in cli("bucket", "website", option, "b")[1]
@@ -374,7 +374,7 @@ def test_the_single_page_switch_keeps_the_other_settings(node: FakeNode, cli: Cl
 def test_bucket_requests(node: FakeNode, cli: Cli) -> None:
     same = ("CreateBucket", "UpdateBucket", "AllowBucketKey", "DenyBucketKey", "GetBucketInfo")
     alias = ("AddBucketAlias", "RemoveBucketAlias")
-    node.answers |= {name: bucket() for name in (*same, *alias)}
+    node.answers |= {name: bucket_info() for name in (*same, *alias)}
     node.answers["GetKeyInfo"] = key(buckets=[{"id": BUCKET_ID, "localAliases": ["mine"]}])
     to = {"bucketId": BUCKET_ID}
     rights = {"read": True, "write": False, "owner": False}
@@ -415,7 +415,7 @@ def test_bucket_requests(node: FakeNode, cli: Cli) -> None:
     ],
 )
 def test_bucket_errors(node: FakeNode, cli: Cli, line: str, message: str) -> None:
-    node.answers |= {"GetBucketInfo": bucket(), "GetKeyInfo": key()}
+    node.answers |= {"GetBucketInfo": bucket_info(), "GetKeyInfo": key()}
     code, _, err = cli("bucket", *line.split())
     assert code == 1
     assert err.startswith(f"Error: {message}")
@@ -423,7 +423,7 @@ def test_bucket_errors(node: FakeNode, cli: Cli, line: str, message: str) -> Non
 
 
 def test_cleanup_and_delete(node: FakeNode, cli: Cli) -> None:
-    node.answers |= {"GetBucketInfo": bucket(), "DeleteBucket": None}
+    node.answers |= {"GetBucketInfo": bucket_info(), "DeleteBucket": None}
     counts = iter([0, 3])
     node.answers["CleanupIncompleteUploads"] = lambda _: {"uploadsDeleted": next(counts)}
     assert cli("bucket", "cleanup-incomplete-uploads", "a", "b")[1] == text("""
@@ -442,7 +442,7 @@ def test_inspect_object(node: FakeNode, cli: Cli) -> None:
     blocks = [{"partNumber": 1, "offset": 0, "hash": "cd" * 32, "size": 1_048_576}]
     shown = {**version, **state, "size": 1_048_576, "blocks": blocks}
     headers = [["content-type", "text/plain"]]
-    node.answers["GetBucketInfo"] = bucket()
+    node.answers["GetBucketInfo"] = bucket_info()
     node.answers["InspectObject"] = {
         "bucketId": BUCKET_ID,
         "key": "a b",

@@ -8,9 +8,10 @@ import re
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.cli.node_commands import cli, client, denied, node
+from tests.cli.node_commands import cli, client, denied
+from tests.node_fixtures import node_of_module  # noqa: F401
 
-__all__ = ["cli", "node"]
+__all__ = ["cli"]
 
 
 def test_object_lock(cli):

@@ -83,15 +83,10 @@ ELSEWHERE = {
 }
 
 
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[NodeProcess]:
-    node = NodeProcess(tmp_path)
-    node.start()
-    try:
+@pytest.fixture(name="node")
+def node_without_layout(tmp_path: Path) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path).running(lay_out=False) as node:
         yield node
-        node.stop()
-    finally:
-        node.kill()
 
 
 def test_a_session(node: NodeProcess, capsys: pytest.CaptureFixture[str]) -> None:

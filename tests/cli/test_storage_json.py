@@ -72,7 +72,7 @@ def test_the_results_of_a_real_node(tmp_path, capsys, monkeypatch):
         assert found == code and "\r" not in err, err
         return json.loads(out)
 
-    try:
+    with machine:
         machine.set_up()
         machine.call("PUT", "a", os.urandom(100_000))
         made = result("backup", "create", folder, "--encrypt")
@@ -96,8 +96,6 @@ def test_the_results_of_a_real_node(tmp_path, capsys, monkeypatch):
         assert result("disk", "list")["disks"] and result("disk", "status")["jobs"] == []
         assert not result("disk", "list", "--all-nodes")["error"]
         machine.stop()
-    finally:
-        machine.kill()
     assert result("doctor", "--blocks")["sound"]
     exported = result("export", BUCKET, tmp_path / "files", "--from-backup", folder)
     assert (exported["exported"], exported["bytes"], exported["isComplete"]) == (1, 100_000, True)

@@ -10,10 +10,11 @@ import urllib.request
 import pytest
 from blake3 import blake3
 
-from tests.cli.node_commands import cli, client, denied, node
+from tests.cli.node_commands import cli, client, denied
 from tests.core.blocks_on_disk import noise
+from tests.node_fixtures import node_of_module  # noqa: F401
 
-__all__ = ["cli", "node"]
+__all__ = ["cli"]
 
 
 def post(node, token, operation, body):

@@ -21,9 +21,7 @@ def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):
         assert main(["-c", str(node.config), "bucket", *words, "--json"]) == code
         return json.loads(capsys.readouterr().out)
 
-    node.start()
-    try:
-        node.lay_out()
+    with node.running():
         with closing(boto_client(Site(node.endpoint, node.create_key("app")))) as s3:
             s3.create_bucket(Bucket="photos")
             assert bucket("versioning", "photos", "--suspend") == "Versioning: off"
@@ -46,6 +44,3 @@ def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):
         assert "legal hold" in kept and "a b" not in kept
         result = as_json("empty", "locked", "--yes", code=1)
         assert [each["key"] for each in result["keptExamples"]] == ["a\nb"] and not result["empty"]
-        node.stop()
-    finally:
-        node.kill()

@@ -83,8 +83,7 @@ def test_the_root_key_across_restarts(tmp_path):
     first, second = Key("admin", "password"), Key("second", "another password")
 
     def status(key, method, name=""):
-        signer = Signer(f"127.0.0.1:{node.s3_port}", key.access_key, key.secret_key, "us-east-1")
-        with contextlib.closing(Client(node.endpoint, signer)) as client:
+        with node.s3_client(key, "us-east-1") as client:
             return client.call(method, "photos", name).status
 
     with contextlib.ExitStack() as cleanup:
@@ -254,14 +253,10 @@ def test_the_images_mc_publishes_one_folder_and_keeps_other_policies(tmp_path):
         variables = {"PATH": os.environ["PATH"], "MC_CONFIG_DIR": str(tmp_path / "mc")}
         return subprocess.run(["bash", script, *line.split()], env=variables).returncode
 
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         key = node.create_key("mc")
         assert mc(f"alias set m {node.endpoint} {key.access_key} {key.secret_key}") == 0
         assert mc("ping m -c 1") == mc("mb m/site") == 0
         assert [mc(f"anonymous set download m/site/{n}") for n in ("pub", "pub", "b")] == [0, 0, 1]
         opened = node.asked("GetBucketInfo?globalAlias=site")["publicAccess"]
         assert opened == {"read": ["pub*"], "list": []}
-    finally:
-        node.kill()

@@ -58,14 +58,8 @@ class WebNode(NodeProcess):
 
 @contextmanager
 def web_site(directory: Path) -> Iterator[tuple[WebNode, Site]]:
-    node = WebNode(directory)
-    node.start()
-    try:
-        node.lay_out()
+    with WebNode(directory).running() as node:
         yield node, Site(node.endpoint, node.create_key("clients"))
-        node.stop()
-    finally:
-        node.kill()
 
 
 def in_chromium(

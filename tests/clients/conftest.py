@@ -33,14 +33,8 @@ class Site:
 
 @pytest.fixture(scope="session")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    node = NodeProcess(tmp_path_factory.mktemp("node"))
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(tmp_path_factory.mktemp("node")).running() as node:
         yield Site(node.endpoint, node.create_key("clients"))
-        node.stop()
-    finally:
-        node.kill()
 
 
 def boto_client(site: Site, **options: Any) -> Any:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import shutil
 import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.clients.conftest import Run
 from tests.clients.programs import generator
+from tests.node_fixtures import node_of_module  # noqa: F401
 from tests.process import NodeProcess
 from tests.requirements import require_programs, unavailable
 
@@ -18,19 +18,6 @@ pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
 HERE = Path(__file__).parent
 TOKEN = "admin-token-of-a-test"
-
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    """Provide a dedicated node whose layout and peers the tests may change."""
-    node = NodeProcess(tmp_path_factory.mktemp("administered"))
-    node.start()
-    try:
-        node.lay_out()
-        yield node
-        node.stop()
-    finally:
-        node.kill()
 
 
 @pytest.fixture

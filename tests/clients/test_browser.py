@@ -28,8 +28,8 @@ def node_and_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[We
         yield both
 
 
-@pytest.fixture(scope="module")
-def node(node_and_site: tuple[WebNode, Site]) -> WebNode:
+@pytest.fixture(name="node", scope="module")
+def web_node(node_and_site: tuple[WebNode, Site]) -> WebNode:
     return node_and_site[0]
 
 

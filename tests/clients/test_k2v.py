@@ -21,23 +21,18 @@ from tests.sigv4 import Reply
 TOKEN = "X-Garage-Causality-Token"
 
 
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[tuple[NodeProcess, str, Key]]:
+@pytest.fixture(name="node")
+def k2v_node(tmp_path: Path) -> Iterator[tuple[NodeProcess, str, Key]]:
     """Provide a node, its K2V address, and a key that can read and write the bucket `mail`."""
     process = NodeProcess(tmp_path)
     address = f"127.0.0.1:{free_ports(1)[0]}"
     text = process.config.read_text()
     process.config.write_text(f'{text}\n[k2v_api]\napi_bind_addr = "{address}"\n')
-    process.start()
-    try:
-        process.lay_out()
+    with process.running():
         key = process.create_key("k2v")
         process.cli("bucket", "create", "mail")
         process.cli("bucket", "allow", "--read", "--write", "--key", key.access_key, "mail")
         yield process, address, key
-        process.stop()
-    finally:
-        process.kill()
 
 
 def call(

@@ -120,10 +120,7 @@ class Shell:
 @pytest.fixture
 def shell(elsewhere, tmp_path):
     require_programs("aws")
-    node = NodeProcess(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(tmp_path).running(stop=False) as node:
         key = node.create_key("my-key")
         for name in ("bin", "usb"):
             (tmp_path / name).mkdir()
@@ -141,8 +138,6 @@ def shell(elsewhere, tmp_path):
                 "GARAGE_CONFIG_FILE": str(node.config),
             }
             yield shell
-    finally:
-        node.kill()
 
 
 def prepare(shell, page):

@@ -10,9 +10,10 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.clients.conftest import Site, boto_client, content, files_of
-from tests.clients.vault import follow, node, site  # noqa: F401
+from tests.clients.vault import follow, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.small_nodes import nodes_on_small_disks
+from tests.node_fixtures import running_node  # noqa: F401
 from tests.requirements import require_programs
 from tests.waiting import until
 

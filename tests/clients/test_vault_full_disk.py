@@ -24,17 +24,13 @@ DISK_MIB = 104
 PROMISED_SECONDS = 60
 
 
-@pytest.fixture
-def node(tmp_path):
+@pytest.fixture(name="node")
+def node_on_small_disk(tmp_path):
     with disk(tmp_path / "disk.img", tmp_path / "node", DISK_MIB):
         node = NodeProcess(tmp_path / "node")
         node.log = tmp_path / "log"
-        try:
-            node.start()
-            node.lay_out()
+        with node.running(stop=False):
             yield node
-        finally:
-            node.kill()
 
 
 @pytest.mark.parametrize("with_content", [True, False], ids=["parts", "markers"])

@@ -10,20 +10,7 @@ from botocore.exceptions import ClientError
 
 from tests.clients.conftest import Site
 from tests.clients.pages import shown
-from tests.process import Key, NodeProcess
-
-
-@pytest.fixture
-def node(tmp_path):
-    (tmp_path / "node").mkdir()
-    node = NodeProcess(tmp_path / "node")
-    node.start()
-    try:
-        node.lay_out()
-        yield node
-        node.stop()
-    finally:
-        node.kill()
+from tests.process import Key
 
 
 @pytest.fixture

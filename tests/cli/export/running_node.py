@@ -12,10 +12,7 @@ from tests.process import PROGRAM, REGION, NodeProcess
 @pytest.fixture
 def running(tmp_path):
     """A node with the bucket `photos`, and an S3 client for it."""
-    node = NodeProcess(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(tmp_path).running(stop=False) as node:
         key = node.create_key("owner")
         s3 = boto3.client(
             "s3",
@@ -28,8 +25,6 @@ def running(tmp_path):
         s3.create_bucket(Bucket="photos")
         yield node, s3
         s3.close()
-    finally:
-        node.kill()
 
 
 def export(node, *words):

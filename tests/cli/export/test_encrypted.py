@@ -25,7 +25,7 @@ def holders(directory, marker):
     return [str(path) for path, content in file_contents(directory).items() if marker in content]
 
 
-def fill(s3, bucket, marker, options):
+def write_in_every_way(s3, bucket, marker, options):
     """Write objects in every way that S3 offers, and return their contents."""
     objects = {"inline": marked(marker, 2000), "blocks": marked(marker, MIB + 5000)}
     for key, content in objects.items():
@@ -49,12 +49,12 @@ def fill(s3, bucket, marker, options):
 
 def test_a_marker_in_encrypted_content_reaches_no_disk(running, tmp_path):  # noqa: F811
     node, s3 = running
-    fill(s3, "photos", SECRET, SSE)
+    write_in_every_way(s3, "photos", SECRET, SSE)
     node.cli("bucket", "encryption", "--new-buckets", "--enable")
     s3.create_bucket(Bucket="by-s3")
     node.cli("bucket", "create", "by-command")
     assert "SSE-S3" in node.cli("bucket", "info", "by-command")
-    fill(s3, "by-s3", SECRET, {})
+    write_in_every_way(s3, "by-s3", SECRET, {})
     # The same search must find unencrypted content in each kind of file.
     s3.put_object(Bucket="photos", Key="plain inline", Body=marked(PUBLIC, 2000))
     s3.put_object(Bucket="photos", Key="plain blocks", Body=marked(PUBLIC, MIB))
@@ -73,7 +73,7 @@ def test_a_marker_in_encrypted_content_reaches_no_disk(running, tmp_path):  # no
 def test_exports_decrypt_with_the_cluster_key(running, tmp_path):  # noqa: F811
     node, s3 = running
     node.cli("bucket", "encryption", "photos", "--enable")
-    objects = fill(s3, "photos", SECRET, {})
+    objects = write_in_every_way(s3, "photos", SECRET, {})
     assert export(node, "photos", tmp_path / "online")[0] == 0
     node.stop()
     assert export(node, "photos", tmp_path / "offline")[0] == 0

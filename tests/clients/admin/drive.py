@@ -47,7 +47,7 @@ def good(answer: Any) -> Any:
 def main(url: str, token: str) -> None:
     client = AuthenticatedClient(base_url=url, token=token)
     cluster(client)
-    bucket(client)
+    bucket_operations(client)
     scoped(client, url)
 
 
@@ -63,7 +63,7 @@ def cluster(client: AuthenticatedClient) -> None:
     assert len(workers.success[node.id]) > 3
 
 
-def bucket(client: AuthenticatedClient) -> None:
+def bucket_operations(client: AuthenticatedClient) -> None:
     key = good(create_key.sync(client=client, body=UpdateKeyRequestBody(name="generated")))
     assert key.access_key_id in {each.id for each in good(list_keys.sync(client=client))}
     shown = get_key_info.sync(client=client, search="generated", show_secret_key=True)
