@@ -12,8 +12,8 @@ import time
 from collections.abc import Sequence
 
 from tests.cluster.processes import ClusterNode
-from tests.process import REGION, Key
-from tests.sigv4 import Client, Reply, Signer
+from tests.process import Key
+from tests.sigv4 import Client, Reply
 from tests.sim.harness.history import Kind, Operation, Outcome
 from tests.waiting import until
 
@@ -52,7 +52,7 @@ class Values:
 
 
 def client_of(node: ClusterNode, key: Key, seconds: float = ANSWER_SECONDS) -> Client:
-    return Client(node.endpoint, Signer(node.host, key.access_key, key.secret_key, REGION), seconds)
+    return node.s3_client(key, timeout=seconds)
 
 
 def ask(node: ClusterNode, key: Key, method: str, name: str = "", query: str = "") -> Reply:

@@ -1,13 +1,11 @@
 """Tests that an account holds, and ends, on every node of a real cluster."""
 
 import re
-from contextlib import closing
 
 import pytest
 
 from tests.cluster.processes import process_cluster
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
+from tests.process import Key
 from tests.web.console.visitor import PASSWORD, Visitor, link_status, new_member
 
 
@@ -20,8 +18,7 @@ def test_disabling_ends_logins_keys_and_links_also_on_a_node_that_was_down(tmp_p
         key = ann.ask("POST", "/v2/CreateKey", {})
 
         def s3(node, *request, **options):
-            signer = Signer(node.host, key["accessKeyId"], key["secretAccessKey"], REGION)
-            with closing(Client(node.endpoint, signer)) as client:
+            with node.s3_client(Key.of(key)) as client:
                 return client.call(*request, **options).status
 
         bucket = ann.ask("POST", "/v2/CreateBucket", {"globalAlias": "one"})["id"]
@@ -69,8 +66,7 @@ def test_a_private_space_is_made_with_a_node_down_and_holds_there(tmp_path, monk
         key = second.asked("CreateKey", {"account": "ann"})
         third.start()
         cluster.until(lambda: third.connections() == 2)
-        signer = Signer(third.host, key["accessKeyId"], key["secretAccessKey"], REGION)
-        with closing(Client(third.endpoint, signer)) as client:
+        with third.s3_client(Key.of(key)) as client:
             version = client.call("PUT", "own", "a", body=bytes(3000)).headers["x-amz-version-id"]
             assert client.call("DELETE", "own", "a").status == 204
             assert client.call("DELETE", "own", "a", f"versionId={version}").status == 403
@@ -87,9 +83,8 @@ def test_with_one_of_two_nodes_down_people_log_in_and_errors_name_the_node(tmp_p
         assert elsewhere.log_in("ann").status == 303
         code, spare, *_ = ann.add_factor().json["recoveryCodes"]
         assert (ann.status, elsewhere.status) == (200, 401)
-        signer = Signer(first.host, cluster.key.access_key, cluster.key.secret_key, REGION)
-        with closing(Client(first.endpoint, signer)) as client:
-            assert client.call("PUT", "files").status == 200
+        with first.s3_client(cluster.key) as client:
+            client.make_bucket("files")
             assert client.call("PUT", "files", "a").status == 200
             cluster.until(
                 lambda: all(n["hostname"] for n in first.asked("GetClusterStatus")["nodes"])

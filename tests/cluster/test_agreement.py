@@ -83,7 +83,7 @@ def test_a_replica_that_missed_writes_has_them_after_settle(tmp_path, released_t
         assert ask(first, cluster.key, "PUT").status == 200
         with contextlib.closing(client_of(first, cluster.key)) as client:
             for name, body in objects.items():
-                assert client.call("PUT", BUCKET, name, body=body).status == 200
+                client.put(BUCKET, name, body)
         late.start()
         cluster.settle()
         first.kill()

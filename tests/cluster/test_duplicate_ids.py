@@ -49,8 +49,8 @@ def test_a_duplicate_node_serves_nothing_while_the_original_runs(
         whole.start(laid_out=copies)
         copied = there[0]
         client = client_of(copied, whole.key)
-        assert client.call("PUT", BUCKET).status == 200
-        assert client.call("PUT", BUCKET, "key", body=b"x" * 5000).status == 200
+        client.make_bucket(BUCKET)
+        client.put(BUCKET, "key", b"x" * 5000)
         client.close()
         assert statuses(asked(whole, copied)) == SERVED
         whole.settle()

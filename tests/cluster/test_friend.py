@@ -20,7 +20,7 @@ def test_a_wiped_backup_is_read_from_a_cluster_with_a_node_down(tmp_path):
         host, guest, other = cluster.nodes
         assert ask(guest, cluster.key, "PUT").status == 200
         with contextlib.closing(client_of(guest, cluster.key)) as client:
-            assert client.call("PUT", BUCKET, "cat", body=CONTENT).status == 200
+            client.put(BUCKET, "cat", CONTENT)
         other.stop()
         invitation = host.asked("InviteFriend", {"name": "anna", "space": 10**8})["code"]
         guest.asked("AddFriend", {"code": invitation, "name": "ben"})

@@ -6,8 +6,6 @@ from contextlib import closing
 from http.client import HTTPConnection
 
 from tests.cluster.processes import process_cluster
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
 
 
 def test_public_acls_end_on_every_node(tmp_path, monkeypatch):
@@ -17,8 +15,7 @@ def test_public_acls_end_on_every_node(tmp_path, monkeypatch):
         key, (first, second, third) = cluster.key, cluster.nodes
 
         def put(node, *path, **options):
-            signer = Signer(node.host, key.access_key, key.secret_key, REGION)
-            with closing(Client(node.endpoint, signer)) as client:
+            with node.s3_client(key) as client:
                 assert client.call("PUT", *path, **options).status == 200
 
         def visits(name):

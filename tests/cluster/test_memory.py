@@ -40,7 +40,7 @@ def test_a_node_refills_and_is_replaced_under_load(tmp_path, monkeypatch):
         with contextlib.closing(client_of(first, cluster.key)) as client:
             for size, count in OBJECTS.items():
                 for name in (f"{size}/{number}" for number in range(count)):
-                    assert client.call("PUT", BUCKET, name, body=content(name, size)).status == 200
+                    client.put(BUCKET, name, content(name, size))
         old.stop()
         shutil.rmtree(old.directory / "data")
         (old.directory / "data").mkdir()

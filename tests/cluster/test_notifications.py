@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import closing
-
 from tests.cluster.processes import process_cluster
 from tests.notifications.receiver import receiver
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
 from tests.waiting import until
 
 
@@ -19,8 +15,7 @@ def test_a_rule_applies_on_every_node_at_once(tmp_path, monkeypatch):
         key = cluster.key
 
         def call(node, *request, **options):
-            signer = Signer(node.host, key.access_key, key.secret_key, REGION)
-            with closing(Client(node.endpoint, signer)) as client:
+            with node.s3_client(key) as client:
                 return client.call(*request, **options).status
 
         first, second, third = cluster.nodes

@@ -12,8 +12,7 @@ import pytest
 
 from tests.cluster.offline import claim, wait_for_complete_copy
 from tests.cluster.processes import process_cluster
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
+from tests.process import Key
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 pytestmark = pytest.mark.timeout(600)
@@ -31,7 +30,7 @@ def refusal(answer):
     return answer.json.get("cause")
 
 
-def get(visitor, path, **more):
+def console_get(visitor, path, **more):
     headers = {"Cookie": visitor.cookie, "X-Garage-Lite": "1", **more}
     with closing(http.client.HTTPConnection("127.0.0.1", visitor.node.admin_port)) as link:
         link.request("GET", path, headers=headers)
@@ -40,12 +39,14 @@ def get(visitor, path, **more):
 
 
 def through_a_proxy(visitor, path):
-    reply, body = get(visitor, path, **{"X-Forwarded-For": "192.168.1.9"})
+    reply, body = console_get(visitor, path, **{"X-Forwarded-For": "192.168.1.9"})
     return reply.status, body.get("cause")
 
 
 def banner(visitor):
-    return json.loads(get(visitor, "/api/session")[0].getheader("X-Garage-Lite-Offline", "null"))
+    return json.loads(
+        console_get(visitor, "/api/session")[0].getheader("X-Garage-Lite-Offline", "null")
+    )
 
 
 def check_reading(visitor, bucket):
@@ -131,8 +132,7 @@ def test_a_home_reads_its_files_while_the_others_are_silent(tmp_path):
         assert refusal(boss.call("POST", "/v2/SetWorkerVariable", setting, node="self"))
         assert owner.ask("GET", "/v2/GetClusterHealth")["status"] == "unavailable"
 
-        signer = Signer(home.host, key["accessKeyId"], key["secretAccessKey"], REGION)
-        with closing(Client(home.endpoint, signer)) as client:
+        with home.s3_client(Key.of(key)) as client:
             assert client.call("GET", "photos", "a/note").status == link_status(home, link) == 503
         with pytest.raises(AssertionError, match="ServiceUnavailable"):
             home.asked("ListBucketsInfo")

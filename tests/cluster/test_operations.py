@@ -16,12 +16,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from tests.cluster.admin_api import is_recovering
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import BUCKET, client_of
-from tests.cluster.processes import (
-    ClusterNode,
-    ProcessCluster,
-    process_cluster,
-    start_together,
-)
+from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
 from tests.services.export.folders import contents
 
 OBJECTS = {
@@ -39,17 +34,17 @@ def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ProcessC
     """Provide four nodes by default. The first three have a role, and each holds every block."""
     with process_cluster(tmp_path, count=getattr(request, "param", 4)) as made:
         made.start(laid_out=3)
-        fill(made)
+        store_objects(made)
         made.settle()
         assert [blocks_on(node) for node in made.nodes[:3]] == [BLOCKS] * 3
         yield made
 
 
-def fill(cluster: ProcessCluster) -> None:
+def store_objects(cluster: ProcessCluster) -> None:
     client = client_of(cluster.nodes[0], cluster.key)
-    assert client.call("PUT", BUCKET).status == 200
+    client.make_bucket(BUCKET)
     for name, content in OBJECTS.items():
-        assert client.call("PUT", BUCKET, name, body=content).status == 200
+        client.put(BUCKET, name, content)
     client.close()
 
 
@@ -201,7 +196,7 @@ def test_blocks_have_fewer_copies_than_metadata(tmp_path: Path) -> None:
         made.start()
         first, second, third = made.nodes
         assert "Data replication factor: 2" in first.cli("layout", "show")
-        fill(made)
+        store_objects(made)
         made.settle()
         assert sum(blocks_on(node) for node in made.nodes) == 2 * BLOCKS
         for node in made.nodes:
@@ -221,7 +216,7 @@ def test_one_node_becomes_three(tmp_path: Path) -> None:
         first.cli("layout", "assign", "-z", "zone0", "-c", "10G", first.id())
         first.cli("layout", "apply", "--version", "1")
         made.key = first.create_key("load")
-        fill(made)
+        store_objects(made)
         first.stop()
         for node in made.nodes:
             node.configure(copies=3)

@@ -47,7 +47,7 @@ def call(cluster, node, method, bucket="", name="", query="", body=b""):
     return reply.body
 
 
-def upload(cluster, name, size):
+def put_noise(cluster, name, size):
     call(cluster, cluster.nodes[0], "PUT", BUCKET, name, body=noise(name, size))
 
 
@@ -82,7 +82,7 @@ def start_forwarding(cluster):
     """Start the cluster, and let the first node measure its uplink."""
     cluster.start()
     assert ask(cluster.nodes[0], cluster.key, "PUT").status == 200
-    upload(cluster, "first", MIB)
+    put_noise(cluster, "first", MIB)
     wait_for_all_copies(cluster)
 
 
@@ -90,7 +90,7 @@ def cause_backlog(cluster, homes):
     """Leave the last node with blocks to fetch from the second, for about half a minute."""
     # If its responses were slow too, the first node might send to the last one directly.
     homes[1].limit_only_towards(homes[2], UPLINK_MBPS / 10)
-    upload(cluster, "behind", 8 * MIB)  # Each replica is the source of one half.
+    put_noise(cluster, "behind", 8 * MIB)  # Each replica is the source of one half.
     assert backlog_bytes(cluster.nodes[2]) > 0
 
 
@@ -110,7 +110,7 @@ def restart_follower(cluster, homes, tree):
 def test_bytes_leave_once_and_the_last_copy_follows_after_a_kill(cluster, homes):
     start_forwarding(cluster)
     before = homes[0].sent_bytes()
-    upload(cluster, "once", 4 * MIB)
+    put_noise(cluster, "once", 4 * MIB)
     wait_for_all_copies(cluster)
     assert 1 < (homes[0].sent_bytes() - before) / (4 * MIB) <= 1.2
 

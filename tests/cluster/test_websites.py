@@ -9,8 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.cluster.processes import ClusterNode, process_cluster
-from tests.process import REGION, Key, free_ports
-from tests.sigv4 import Client, Signer
+from tests.process import Key, free_ports
 
 SMALL_BROTLI = b"\x0b\x02\x80small\x03"
 PAGE = b"<h1>hello</h1>" * 1000
@@ -34,12 +33,11 @@ class Browser:
 
 
 def publish(node: ClusterNode, key: Key) -> None:
-    signer = Signer(node.host, key.access_key, key.secret_key, REGION)
-    with closing(Client(node.endpoint, signer)) as client:
-        assert client.call("PUT", "blog").status == 200
-        assert client.call("PUT", "blog", "index.html", body=PAGE).status == 200
-        assert client.call("PUT", "blog", "small.html", body=b"small").status == 200
-        assert client.call("PUT", "blog", "small.html.br", body=SMALL_BROTLI).status == 200
+    with node.s3_client(key) as client:
+        client.make_bucket("blog")
+        client.put("blog", "index.html", PAGE)
+        client.put("blog", "small.html", b"small")
+        client.put("blog", "small.html.br", SMALL_BROTLI)
 
 
 def all_get(browsers: Sequence[Browser], path: str, *shown: bytes, host: str = "blog") -> None:

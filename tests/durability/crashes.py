@@ -7,8 +7,7 @@ import time
 from collections.abc import Callable
 
 from tests.durability.load import ABSENT, ValidStates, Writer, listed, settle
-from tests.process import REGION, Key, NodeProcess
-from tests.sigv4 import Client, Signer
+from tests.process import Key, NodeProcess
 from tests.waiting import until
 
 WRITERS = 4
@@ -16,18 +15,13 @@ KEYS_PER_WRITER = 12
 BUCKET = "durable"
 
 
-def connect(node: NodeProcess, key: Key) -> Client:
-    host = node.endpoint.removeprefix("http://")
-    return Client(node.endpoint, Signer(host, key.access_key, key.secret_key, REGION))
-
-
 def start_with_bucket(node: NodeProcess, bucket: str = BUCKET) -> Key:
     """Start a fresh node with a bucket, and return a key that can write to it."""
     node.start()
     node.lay_out()
     key = node.create_key("writer")
-    client = connect(node, key)
-    assert client.call("PUT", bucket).status == 200
+    client = node.s3_client(key)
+    client.make_bucket(bucket)
     client.close()
     return key
 
@@ -54,7 +48,7 @@ def load_until(
 
 
 def check(node: NodeProcess, key: Key, owed: dict[str, ValidStates]) -> None:
-    client = connect(node, key)
+    client = node.s3_client(key)
     wrong = settle(client, BUCKET, owed)
     present = sorted(name for name, debt in owed.items() if debt.states != {ABSENT})
     keys = listed(client, BUCKET)
@@ -77,7 +71,7 @@ def survive(
     acknowledged = 0
     for number in range(ends):
         writers = [
-            Writer(f"{number}-{place}", connect(node, key), BUCKET, part)
+            Writer(f"{number}-{place}", node.s3_client(key), BUCKET, part)
             for place, part in enumerate(owed)
         ]
         load_until(end, node, writers, chance.uniform(*seconds))

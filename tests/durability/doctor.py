@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.durability.crashes import BUCKET, connect
+from tests.durability.crashes import BUCKET
 from tests.process import Key, NodeProcess
 
 SMALL = {f"small-{number:02}": b"%02d " % number * 80 for number in range(60)}
@@ -20,7 +20,7 @@ def doctor(node: NodeProcess, *words: str) -> tuple[int, str]:
 def served(node: NodeProcess, key: Key) -> dict[str, bytes]:
     """Start the node and return the small objects that it serves."""
     node.start()
-    client = connect(node, key)
+    client = node.s3_client(key)
     replies = {name: client.call("GET", BUCKET, name) for name in SMALL}
     client.close()
     node.kill()

@@ -7,7 +7,6 @@ import random
 import threading
 from collections.abc import Callable, Iterable
 
-from tests.durability.crashes import connect
 from tests.process import Key, NodeProcess
 from tests.sigv4 import Client
 
@@ -30,7 +29,7 @@ class Work:
         self.begun: list[str] = []
         self._names, self._act, self._lock = iter(names), act, threading.Lock()
         self._threads = [
-            threading.Thread(target=self._run, args=[connect(node, key)]) for _ in range(CALLERS)
+            threading.Thread(target=self._run, args=[node.s3_client(key)]) for _ in range(CALLERS)
         ]
         for thread in self._threads:
             thread.start()
@@ -62,7 +61,7 @@ class Work:
         return self.done
 
 
-def put(size: int) -> Callable[[Client, str], bool]:
+def putting(size: int) -> Callable[[Client, str], bool]:
     def act(client: Client, name: str) -> bool:
         status = client.call("PUT", BUCKET, name, body=content(name, size)).status
         assert status in (200, 503)

@@ -11,29 +11,22 @@ import os
 import random
 import stat
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from garage_lite.core.lsm.manifest import decode_manifest
-from tests.durability.crashes import BUCKET, connect, load_until, start_with_bucket
+from tests.durability.crashes import BUCKET, load_until, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
 from tests.durability.load import ValidStates, Writer
 from tests.durability.small_disk import small_disk
+from tests.node_fixtures import unstarted_node  # noqa: F401
 from tests.process import NodeProcess
 from tests.requirements import require_root
 from tests.stored_blocks import stored_blocks
 
 KILLS = 5
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[NodeProcess]:
-    node = NodeProcess(tmp_path)
-    yield node
-    node.kill()
 
 
 @pytest.mark.timeout(600)
@@ -45,7 +38,7 @@ def test_a_killed_node_is_sound(node: NodeProcess) -> None:
     acknowledged = 0
     for kill in range(KILLS):
         writers = [
-            Writer(f"{kill}-{number}", connect(node, key), BUCKET, part)
+            Writer(f"{kill}-{number}", node.s3_client(key), BUCKET, part)
             for number, part in enumerate(owed)
         ]
         load_until(node.kill, node, writers, 0.6)
@@ -58,8 +51,8 @@ def test_a_killed_node_is_sound(node: NodeProcess) -> None:
 
 
 def test_a_node_without_its_log_is_not_called_sound(node: NodeProcess) -> None:
-    client = connect(node, start_with_bucket(node))
-    assert client.call("PUT", BUCKET, "a", body=bytes(range(256)) * 100).status == 200
+    client = node.s3_client(start_with_bucket(node))
+    client.put(BUCKET, "a", bytes(range(256)) * 100)
     client.close()
     node.stop()
     (log,) = node.directory.rglob("log-*")
@@ -99,12 +92,12 @@ def places_with(found: dict[str, Any], check: str) -> set[str]:
 @pytest.mark.timeout(600)
 def test_a_damaged_node_serves_what_is_left(node: NodeProcess) -> None:
     key = start_with_bucket(node)
-    client = connect(node, key)
+    client = node.s3_client(key)
     for name, body in SMALL.items():
-        assert client.call("PUT", BUCKET, name, body=body).status == 200
+        client.put(BUCKET, name, body)
     for name in ("one", "two", "three"):
         body = random.Random(name).randbytes(700_000)
-        assert client.call("PUT", BUCKET, name, body=body).status == 200
+        client.put(BUCKET, name, body)
     client.close()
     node.kill()
     metalog = node.directory / "meta" / "metalog"

@@ -20,7 +20,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.durability.crashes import BUCKET, connect, start_with_bucket
+from tests.durability.crashes import BUCKET, start_with_bucket
 from tests.process import NodeProcess
 from tests.stored_blocks import stored_blocks
 
@@ -31,18 +31,15 @@ METADATA_CHECKS = {"log", "segment", "manifest", "counter", "row"}
 @pytest.fixture(scope="module")
 def undamaged_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Provide the directory of a node that was killed and repaired, so that it has SSTables."""
-    node = NodeProcess(tmp_path_factory.mktemp("node"))
-    try:
+    with NodeProcess(tmp_path_factory.mktemp("node")) as node:
         key = start_with_bucket(node)
-        client = connect(node, key)
+        client = node.s3_client(key)
         for number in range(80):
             body = random.Random(number).randbytes(20_000 if number % 10 == 0 else 300)
-            assert client.call("PUT", BUCKET, f"key {number}", body=body).status == 200
+            client.put(BUCKET, f"key {number}", body)
             if number % 3 == 0:
                 assert client.call("DELETE", BUCKET, f"key {number // 2}").status == 204
         client.close()
-    finally:
-        node.kill()
     list(stored_blocks(node.directory / "data").values())[-1].lose()
     assert examine_node(patient(node.directory), with_repair=True).repairs
     yield node.directory

@@ -10,7 +10,6 @@ import base64
 import hashlib
 import itertools
 import random
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -18,8 +17,8 @@ import pytest
 
 from tests.durability.load import listed
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import Client, Reply, Signer
+from tests.process import NodeProcess
+from tests.sigv4 import Client, Reply
 from tests.waiting import until
 
 BUCKET = "full"
@@ -36,33 +35,23 @@ ROOM_SECONDS = 30
 CHANCE = random.Random(112)
 
 
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[NodeProcess]:
+@pytest.fixture(name="node")
+def node_on_small_disk(tmp_path: Path) -> Iterator[NodeProcess]:
     with small_disk(tmp_path / "disk", DISK_MIB) as disk:
         node = NodeProcess(disk)
         node.log = tmp_path / "log"
         (disk / "ballast").write_bytes(bytes(BALLAST_BYTES))
-        node.start()
-        try:
-            node.lay_out()
+        with node.running(stop=False):
             yield node
-        finally:
-            node.kill()
 
 
 @pytest.fixture
 def s3(node: NodeProcess) -> Iterator[Client]:
     key = node.create_key("full-disk")
-    host = node.endpoint.removeprefix("http://")
-    client = Client(node.endpoint, Signer(host, key.access_key, key.secret_key, REGION))
-    reply = client.call("PUT", BUCKET)
-    assert reply.status == 200, reply.body
+    client = node.s3_client(key)
+    client.make_bucket(BUCKET)
     yield client
     client.close()
-
-
-def put(s3: Client, name: str, content: bytes) -> Reply:
-    return s3.call("PUT", BUCKET, name, body=content)
 
 
 def check_refused(reply: Reply) -> None:
@@ -76,7 +65,7 @@ def put_until_refused(s3: Client, name: str, size: int) -> dict[str, bytes]:
     stored: dict[str, bytes] = {}
     for number in range(SMALL_MAX):
         content = CHANCE.randbytes(size)
-        reply = put(s3, f"{name}/{number:05}", content)
+        reply = s3.call("PUT", BUCKET, f"{name}/{number:05}", body=content)
         if reply.status != 200:
             check_refused(reply)
             return stored
@@ -117,18 +106,12 @@ def delete(s3: Client, stored: dict[str, bytes], names: list[str]) -> None:
         del stored[name]
 
 
-def begin_upload(s3: Client) -> str:
-    found = re.search(rb"<UploadId>(\w+)<", s3.call("POST", BUCKET, "mp", "uploads=").body)
-    assert found is not None
-    return found[1].decode()
-
-
 @pytest.mark.timeout(600)
 def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
     stored = {f"first/{number}": CHANCE.randbytes(1 + number * 300_000) for number in range(5)}
     for name, content in stored.items():
-        assert put(s3, name, content).status == 200
-    upload = begin_upload(s3)
+        s3.put(BUCKET, name, content)
+    upload = s3.begin_upload(BUCKET, "mp")
     part = f"partNumber={{}}&uploadId={upload}"
     assert s3.call("PUT", BUCKET, "mp", part.format(1), CHANCE.randbytes(MIB)).status == 200
 
@@ -140,12 +123,12 @@ def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
     assert free_bytes(node.directory) < MIB
     stored |= put_until_refused(s3, "small", SMALL_BYTES)
     for _ in range(3):
-        check_refused(put(s3, "refused/big", CHANCE.randbytes(3 * MIB)))
+        check_refused(s3.call("PUT", BUCKET, "refused/big", body=CHANCE.randbytes(3 * MIB)))
         check_refused(s3.call("PUT", BUCKET, "mp", part.format(2), CHANCE.randbytes(MIB)))
-        check_refused(put(s3, "first/1", CHANCE.randbytes(MIB)))
+        check_refused(s3.call("PUT", BUCKET, "first/1", body=CHANCE.randbytes(MIB)))
     # Clients that keep retrying must not use up the space that is reserved for deletions.
     for _ in range(RETRIES):
-        check_refused(put(s3, "refused/again", b"x" * 4096))
+        check_refused(s3.call("PUT", BUCKET, "refused/again", body=b"x" * 4096))
     check(s3, stored)
 
     names = list(itertools.islice(stored, 3, 200))
@@ -156,7 +139,7 @@ def test_a_node_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
     ballast.unlink()
     for name, size in (("again/small", 100), ("again/big", 2 * MIB)):
         stored[name] = CHANCE.randbytes(size)
-        eventually(lambda name=name: put(s3, name, stored[name]))  # type: ignore[misc]
+        eventually(lambda name=name: s3.call("PUT", BUCKET, name, body=stored[name]))  # type: ignore[misc]
     check(s3, stored)
 
 
@@ -172,8 +155,8 @@ def test_a_node_starts_on_a_full_disk(node: NodeProcess, s3: Client) -> None:
         node.start()
         check(s3, stored)
         delete(s3, stored, list(stored)[:20])
-        check_refused(put(s3, "refused", CHANCE.randbytes(MIB)))
+        check_refused(s3.call("PUT", BUCKET, "refused", body=CHANCE.randbytes(MIB)))
     (node.directory / "ballast").unlink()
     stored["again"] = CHANCE.randbytes(MIB)
-    eventually(lambda: put(s3, "again", stored["again"]))
+    eventually(lambda: s3.call("PUT", BUCKET, "again", body=stored["again"]))
     check(s3, stored, len(stored))

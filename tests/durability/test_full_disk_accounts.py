@@ -7,8 +7,8 @@ import pytest
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
+from tests.process import Key
+from tests.sigv4 import Client
 from tests.web.console.visitor import Visitor, new_member
 
 
@@ -18,24 +18,19 @@ def disk(tmp_path):
         yield mounted
 
 
-@pytest.fixture
-def node(disk, tmp_path):
+@pytest.fixture(name="node")
+def claimed_node_on_small_disk(disk, tmp_path):
     node = ConsoleNode(disk)
     node.log = tmp_path / "log"
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         node.claim()
         yield node
-    finally:
-        node.kill()
 
 
 def test_admin_disables_and_deletes_an_administrator_on_a_full_disk(node, disk):
     boss, admin = new_member(node, "boss", administrator=True), Visitor(node)
     key = node.asked("CreateKey", {"account": "boss"})
-    host = node.endpoint.removeprefix("http://")
-    signer = Signer(host, key["accessKeyId"], key["secretAccessKey"], REGION)
+    signer = node.signer(Key.of(key))
 
     def states():
         with closing(Client(node.endpoint, signer)) as client:

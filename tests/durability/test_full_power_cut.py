@@ -20,8 +20,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.durability.crashes import connect, start_with_bucket
-from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
+from tests.durability.crashes import start_with_bucket
+from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, putting
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up
 from tests.process import NodeProcess
@@ -68,20 +68,20 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
         os.sync()  # the node does not write the config file, so sync it here
-        try:
+        with node:
             key = start_with_bucket(node, BUCKET)
             ballast = power.directory / "ballast"
             ballast.write_bytes(bytes(BALLAST_BYTES))
             numbers = itertools.count()
             names = (f"big/{number:05}" for number in numbers)
-            big = Work(node, key, names, put(BIG_BYTES)).wait()
+            big = Work(node, key, names, putting(BIG_BYTES)).wait()
             small: list[str] = []
             names = (f"small/{number:06}" for number in numbers)
             merges = 0
             for _ in range(CUTS):
                 fill_up(ballast)
                 os.truncate(ballast, ballast.stat().st_size - LEFT_BYTES)
-                work = Work(node, key, names, put(SMALL_BYTES))
+                work = Work(node, key, names, putting(SMALL_BYTES))
                 merging = rows_of_next_merge(node, work)
                 fill_up(ballast)
                 cut_power(node, power)
@@ -91,14 +91,14 @@ def test_power_cuts_on_a_full_disk_during_a_merge(tmp_path: Path) -> None:
                 deleted = Work(node, key, small[:DELETED], delete).wait()
                 assert len(deleted) == DELETED
                 del small[:DELETED]
-                client = connect(node, key)
+                client = node.s3_client(key)
                 check(client, chance.sample(small, SAMPLE), SMALL_BYTES, deleted)
                 check(client, chance.sample(big, min(10, len(big))), BIG_BYTES)
                 client.close()
             assert merges
             ballast.unlink()
-            client = connect(node, key)
-            until(partial(put(BIG_BYTES), client, "big/again"), 30, pause=0.2, log=node.log_tail)
+            client = node.s3_client(key)
+            until(
+                partial(putting(BIG_BYTES), client, "big/again"), 30, pause=0.2, log=node.log_tail
+            )
             client.close()
-        finally:
-            node.kill()

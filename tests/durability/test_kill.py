@@ -2,22 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 
-from tests.durability.crashes import (
-    survive,
-)
+from tests.durability.crashes import survive
+from tests.node_fixtures import unstarted_node  # noqa: F401
 from tests.process import NodeProcess
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[NodeProcess]:
-    node = NodeProcess(tmp_path)
-    yield node
-    node.kill()
 
 
 @pytest.mark.timeout(600)

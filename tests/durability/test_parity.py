@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.durability.crashes import BUCKET, connect, start_with_bucket
+from tests.durability.crashes import BUCKET, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
+from tests.node_fixtures import unstarted_node  # noqa: F401
 from tests.process import Key, NodeProcess
 from tests.waiting import until
 
 REPAIRED = "returned bad data"
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[NodeProcess]:
-    node = NodeProcess(tmp_path)
-    yield node
-    node.kill()
 
 
 def command(node: NodeProcess, *words: str) -> str:
@@ -31,9 +24,9 @@ def command(node: NodeProcess, *words: str) -> str:
 def filled(node: NodeProcess) -> tuple[Key, Path]:
     """Start the node, and return its access key and its largest SSTable."""
     key = start_with_bucket(node)
-    client = connect(node, key)
+    client = node.s3_client(key)
     for name, body in SMALL.items():
-        assert client.call("PUT", BUCKET, name, body=body).status == 200
+        client.put(BUCKET, name, body)
     client.close()
     command(node, "meta", "compact")
     return key, max(node.directory.rglob("segment-*"), key=lambda path: path.stat().st_size)

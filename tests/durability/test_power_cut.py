@@ -23,7 +23,5 @@ def test_twenty_power_cuts_lose_nothing_acknowledged(tmp_path: Path) -> None:
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
         os.sync()  # the node does not write the config file, so sync it here
-        try:
+        with node:
             survive(node, 20, lambda: cut_power(node, power), (0.05, 1))
-        finally:
-            node.kill()

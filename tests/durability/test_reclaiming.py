@@ -13,8 +13,8 @@ import pytest
 from garage_lite.core.block.space import is_low
 from garage_lite.core.disk.pack.compaction import RESERVE_MIB
 from tests import process
-from tests.durability.crashes import connect, start_with_bucket
-from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, put
+from tests.durability.crashes import start_with_bucket
+from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, putting
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up, free_bytes, fuse_disk, small_disk
 from tests.process import NodeProcess
@@ -41,7 +41,7 @@ def is_compact(node, live_bytes):
 
 
 def check_all(node, key, *objects):
-    with contextlib.closing(connect(node, key)) as client:
+    with node.s3_client(key) as client:
         check(client, *objects)
 
 
@@ -72,21 +72,24 @@ def test_deletes_make_room_on_a_full_disk(tmp_path, kind, size):
     with node_on(kind, tmp_path) as node:
         key = start_with_bucket(node, BUCKET)
         count = max(8 * MIB // size, 15)
-        stored = Work(node, key, itertools.islice(names("old"), count), put(size)).wait()
+        stored = Work(node, key, itertools.islice(names("old"), count), putting(size)).wait()
         assert len(stored) == count
         ballast = node.directory / "data" / "ballast"
         fill_up(ballast)
         if kind == "exfat":
             # Without holes, compaction needs the 1% that the node itself always leaves free.
             os.truncate(ballast, ballast.stat().st_size - shutil.disk_usage(ballast).total // 101)
-        assert not Work(node, key, ["refused"], put(size)).wait()
+        assert not Work(node, key, ["refused"], putting(size)).wait()
 
         kept = sorted(stored)[::3]
         gone = sorted(set(stored) - set(kept))
         assert len(Work(node, key, gone, delete).wait()) == len(gone)
-        with contextlib.closing(connect(node, key)) as client:
+        with node.s3_client(key) as client:
             until(
-                lambda: put(size)(client, "again"), PROMISED_SECONDS, pause=0.2, log=node.log_tail
+                lambda: putting(size)(client, "again"),
+                PROMISED_SECONDS,
+                pause=0.2,
+                log=node.log_tail,
             )
         kept.append("again")
         until(lambda: is_compact(node, len(kept) * size), pause=0.2, log=node.log_tail)
@@ -103,10 +106,8 @@ def node_with_disk(kind, tmp_path, *, with_metadata):
     with disk(tmp_path / "disk.img", root if with_metadata else root / "data", 300, kind):
         node = NodeProcess(root)
         node.log = tmp_path / "log"
-        try:
+        with node:
             yield node
-        finally:
-            node.kill()
 
 
 @pytest.mark.timeout(600)
@@ -125,7 +126,9 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
     with node_with_disk(kind, tmp_path, with_metadata=with_metadata) as node:
         data, key = node.directory / "data", start_with_bucket(node, BUCKET)
         count = min(48 * MIB // size, 1600) + 2
-        stored = sorted(Work(node, key, itertools.islice(names("old"), count), put(size)).wait())
+        stored = sorted(
+            Work(node, key, itertools.islice(names("old"), count), putting(size)).wait()
+        )
         assert len(stored) == count
         until(
             lambda: kind != "btrfs" or (data / "packs" / "reserve").exists(),
@@ -133,7 +136,7 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
             log=node.log_tail,
         )
         fill_up(data / "ballast")
-        assert not Work(node, key, ["refused"], put(size)).wait()
+        assert not Work(node, key, ["refused"], putting(size)).wait()
         before = free_bytes(data)
 
         gone = stored[::every]
@@ -150,9 +153,12 @@ def test_deleting_part_of_each_pack_frees_a_full_disk(tmp_path, kind, size, ever
             pause=0.2,
             log=node.log_tail,
         )
-        with contextlib.closing(connect(node, key)) as client:
+        with node.s3_client(key) as client:
             until(
-                lambda: put(size)(client, "again"), PROMISED_SECONDS, pause=0.2, log=node.log_tail
+                lambda: putting(size)(client, "again"),
+                PROMISED_SECONDS,
+                pause=0.2,
+                log=node.log_tail,
             )
         check_all(node, key, sorted({*stored, "again"} - {*gone})[::5], size, gone[:20])
 
@@ -161,7 +167,7 @@ def test_deletes_work_on_btrfs_that_another_program_keeps_full(tmp_path):
     """The log's preallocated pages are of no use there, because every write needs new space."""
     with node_with_disk("btrfs", tmp_path, with_metadata=True) as node:
         key = start_with_bucket(node, BUCKET)
-        stored = sorted(Work(node, key, itertools.islice(names("old"), 6), put(200_000)).wait())
+        stored = sorted(Work(node, key, itertools.islice(names("old"), 6), putting(200_000)).wait())
         until(
             lambda: len([*node.directory.glob("meta/metalog/spare-*")]) == 2,
             pause=0.2,
@@ -171,7 +177,7 @@ def test_deletes_work_on_btrfs_that_another_program_keeps_full(tmp_path):
             for _ in range(2):
                 fill_up(node.directory / "ballast")
                 os.sync()
-            with contextlib.closing(connect(node, key)) as client:
+            with node.s3_client(key) as client:
                 assert delete(client, name), node.log_tail()
         check_all(node, key, stored[2:], 200_000, stored[:2])
 
@@ -192,10 +198,10 @@ def test_power_cuts_while_space_is_reclaimed(tmp_path):
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
         data = node.directory / "data"
-        try:
+        with node:
             key = start_with_bucket(node, BUCKET)
             works = {
-                size: Work(node, key, itertools.islice(names(size), count), put(size))
+                size: Work(node, key, itertools.islice(names(size), count), putting(size))
                 for size, count in ((SMALL_BYTES, 400), (large, 100))
             }
             stored = {size: sorted(work.wait()) for size, work in works.items()}
@@ -225,8 +231,6 @@ def test_power_cuts_while_space_is_reclaimed(tmp_path):
             )
             for size, some in kept.items():
                 check_all(node, key, some, size, gone[::20])
-        finally:
-            node.kill()
 
 
 @pytest.mark.timeout(600)
@@ -236,12 +240,14 @@ def test_power_cuts_while_single_files_are_converted(tmp_path):
         node = NodeProcess(power.directory)
         node.log = tmp_path / "log"
         data = node.directory / "data"
-        try:
+        with node:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(process, "PROGRAM", program(released_tree))
                 key = start_with_bucket(node, BUCKET)
                 stored = {
-                    size: Work(node, key, itertools.islice(names(size), count), put(size)).wait()
+                    size: Work(
+                        node, key, itertools.islice(names(size), count), putting(size)
+                    ).wait()
                     for size, count in ((SMALL_BYTES, 300), (1_500_000, 20))
                 }
                 node.stop()
@@ -265,5 +271,3 @@ def test_power_cuts_while_single_files_are_converted(tmp_path):
             )
             for size, some in stored.items():
                 check_all(node, key, some, size)
-        finally:
-            node.kill()

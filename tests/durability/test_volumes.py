@@ -18,7 +18,6 @@ from tests.foreign_entries import litter
 from tests.process import Key, NodeProcess, without_secret
 from tests.requirements import require_programs, require_root
 from tests.services.backup.machine import Machine, examples
-from tests.sigv4 import Client, Signer
 from tests.volume_process import VolumeProcess
 from tests.waiting import until
 
@@ -45,8 +44,7 @@ class Box(VolumeProcess):
         return subprocess.run(line, capture_output=True, text=True, timeout=120)
 
     def call(self, method: str, name: str = "", body: bytes = b"", statuses=(200, 204)) -> bytes:
-        signer = Signer(f"127.0.0.1:{self.s3_port}", KEY.access_key, KEY.secret_key, "us-east-1")
-        with contextlib.closing(Client(self.endpoint, signer)) as client:
+        with self.s3_client(KEY, "us-east-1") as client:
             reply = client.call(method, "photos", name, body=body)
         assert reply.status in statuses, self.log_tail()
         return reply.body
@@ -160,9 +158,7 @@ def open_files(volume: Path) -> set[str]:
 
 
 def test_modes_that_a_platform_has_changed(tmp_path):
-    box = Box(tmp_path)
-    try:
-        box.start()
+    with Box(tmp_path).running(lay_out=False, stop=False) as box:
         box.store()
         box.stop()
         for change, is_restored in (
@@ -181,8 +177,6 @@ def test_modes_that_a_platform_has_changed(tmp_path):
             box.stop()
             assert len(before) == 4 and open_files(box.volume) == (set() if is_restored else before)
             assert ("may be able to read the secrets" in box.log_tail()) is not is_restored
-    finally:
-        box.kill()
 
 
 def refusal(box: Box) -> str:
@@ -197,9 +191,7 @@ def error_of(status: int, log: str) -> str:
 
 
 def test_a_file_of_another_user_is_named(tmp_path):
-    box = Box(tmp_path)
-    try:
-        box.start()
+    with Box(tmp_path).running(lay_out=False, stop=False) as box:
         box.store()
         box.cli("meta", "compact")
         box.stop()
@@ -213,8 +205,6 @@ def test_a_file_of_another_user_is_named(tmp_path):
         box.start()
         box.check()
         assert "loss" not in box.run("troubles").stdout.lower()
-    finally:
-        box.kill()
 
 
 @pytest.mark.parametrize("free_kib", [0, 8, 20, 1000])
@@ -225,7 +215,7 @@ def test_a_first_start_on_a_full_disk_does_not_stop_the_second(tmp_path, free_ki
         box.log = tmp_path / "log"
         fill_up(disk / "other")
         os.truncate(disk / "other", (disk / "other").stat().st_size - free_kib * 1024)
-        try:
+        with box:
             box.launch()
             until(lambda: box.process.poll() is not None or " is ready" in box.log_tail())
             if box.process.poll() is None:  # With nearly enough room, the order of writes decides.
@@ -239,8 +229,6 @@ def test_a_first_start_on_a_full_disk_does_not_stop_the_second(tmp_path, free_ki
             box.start()
             box.store()
             assert "is tmpfs, which is in memory" in box.log_tail()
-        finally:
-            box.kill()
 
 
 @pytest.mark.parametrize("name", ["meta", "data"])
@@ -264,8 +252,7 @@ def test_a_single_node_serves_reads_from_its_only_disk_when_that_is_read_only(tm
     with own_mounts(), small_disk(tmp_path / "disk", 300) as disk:
         box = Box(disk)
         box.log = tmp_path / "log"
-        try:
-            box.start()
+        with box.running(lay_out=False, stop=False):
             box.store()
             box.kill() if was_killed else box.stop()
             subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
@@ -284,8 +271,6 @@ def test_a_single_node_serves_reads_from_its_only_disk_when_that_is_read_only(tm
             box.start()
             box.call("PUT", "new", b"new")
             box.check()
-        finally:
-            box.kill()
 
 
 def test_the_wizard_and_a_joined_node_on_exfat(tmp_path):
