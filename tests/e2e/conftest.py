@@ -97,15 +97,9 @@ def browser() -> Iterator[Browser]:
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
     """Provide a running node that has a layout and is claimed with PASSWORD."""
     directory: Path = tmp_path_factory.mktemp("node")
-    found = ConsoleNode(directory)
-    found.start()
-    try:
-        found.lay_out()
+    with ConsoleNode(directory).running() as found:
         found.claim()
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 @pytest.fixture

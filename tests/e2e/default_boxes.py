@@ -108,7 +108,7 @@ def press(within: Page | Locator, key: str, **values: object) -> None:
     within.get_by_role("button", name=t(key, **values), exact=True).click(timeout=SLOW_MS)
 
 
-def fill(within: Page | Locator, key: str, text: str) -> None:
+def type_into(within: Page | Locator, key: str, text: str) -> None:
     within.get_by_label(t(key), exact=True).fill(text)
 
 
@@ -124,8 +124,8 @@ def open_panel(page: Page, name: str) -> None:
 def claim(page: Page, box: Box, name: str) -> None:
     code = box.setup_code()
     page.goto(f"http://{name}/")
-    fill(page, "claim.code", code)
-    fill(page, "claim.password", PASSWORD)
+    type_into(page, "claim.code", code)
+    type_into(page, "claim.password", PASSWORD)
     press(page, "claim.button")
 
 
@@ -144,7 +144,7 @@ def start_cluster(page: Page, box: Box) -> None:
         see_title(page, f"{step}.title")
         press(page, "setup.next")
     see_title(page, "place.title")
-    fill(page, "place.zone", "Home")
+    type_into(page, "place.zone", "Home")
     press(page, "place.start")
     see_title(page, "bucket.title")
     press(page, "bucket.make")
@@ -166,7 +166,7 @@ def open_bucket(page: Page, tab: str) -> None:
     tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
 
 
-def upload(page: Page, name: str) -> None:
+def upload_in_browser(page: Page, name: str) -> None:
     open_bucket(page, "files")
     file = {"name": name, "mimeType": "application/octet-stream", "buffer": CONTENT}
     page.get_by_test_id("files").set_input_files(file)

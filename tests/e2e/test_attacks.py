@@ -29,8 +29,8 @@ async (console) => {
 """
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
+@pytest.fixture(name="node", scope="module")
+def node_with_hostile_site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
     """Provide a node that serves a website on another port, under the console's domain."""
     directory: Path = tmp_path_factory.mktemp("node")
     found = ConsoleNode(directory)
@@ -38,15 +38,10 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsoleNode]:
     with found.config.open("a") as config:
         config.write(f'[s3_web]\nbind_addr = "127.0.0.1:{found.web_port}"\n')
         config.write(f'root_domain = ".{NAME}"\n')
-    found.start()
-    try:
-        found.lay_out()
+    with found.running():
         found.claim()
         found.show_page("kittens", HOSTILE)
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 def keys(page: Page) -> list[str]:

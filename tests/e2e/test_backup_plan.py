@@ -80,8 +80,7 @@ def test_folders_with_the_same_name_have_different_titles(page, node, tmp_path):
 
 
 def test_the_owner_is_told_a_lifecycle_rule_and_a_friends_space(page, node, tmp_path):
-    other = Machine(tmp_path)
-    try:
+    with Machine(tmp_path) as other:
         other.set_up()
         with contextlib.closing(boto_client(Site(other.endpoint, other.key))) as s3:
             s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
@@ -110,5 +109,3 @@ def test_the_owner_is_told_a_lifecycle_rule_and_a_friends_space(page, node, tmp_
         page.get_by_label("Your own password").fill(PASSWORD)
         press(page, "Make a code")
         expect(page.locator("dialog")).to_contain_text("should offer about 6.72 MB", **SLOW)
-    finally:
-        other.kill()

@@ -20,12 +20,8 @@ def box(tmp_path: Path) -> Iterator[Appliance]:
     """Provide a running, unclaimed appliance."""
     found = Appliance(tmp_path)
     (found.card / "garage-lite.toml").write_text('setup_code = "4hj8 2wxy"\n')
-    found.start()
-    try:
+    with found.running(lay_out=False):
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 def answer(

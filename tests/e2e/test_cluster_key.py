@@ -23,8 +23,7 @@ def client_of(box):
 def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_path):
     box = Appliance(tmp_path)
     key_file = box.config.parent / "cluster_keys"
-    box.start()
-    try:
+    with box.running(lay_out=False, stop=False):
         box.set_up(finish=True)
         with client_of(box) as s3, opened(browser) as (page, watched):
             s3.put_object(Bucket="first", Key="a", Body=b"secret", ServerSideEncryption="AES256")
@@ -79,5 +78,3 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             page.get_by_role("dialog").get_by_role("button", name="Give up this key").click()
             expect(page.get_by_role("dialog")).to_have_count(0)
             expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
-    finally:
-        box.kill()

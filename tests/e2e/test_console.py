@@ -30,8 +30,8 @@ def client(node: ConsoleNode) -> Client:
     return Client(node)
 
 
-@pytest.fixture(scope="module")
-def bucket(client: Client) -> str:
+@pytest.fixture(name="bucket", scope="module")
+def hostile_bucket(client: Client) -> str:
     """Create a bucket whose objects and access keys have hostile names, and return its id."""
     at = client.bucket("hostile")
     found = at.rpartition("/")[2]

@@ -36,15 +36,9 @@ class Box(PublicNode, ConsoleNode):
 def box(tmp_path, monkeypatch):
     require_programs("lego", "pebble")
     monkeypatch.setenv("GARAGE_LITE_LEGO", shutil.which("lego"))
-    node = Box(tmp_path)
-    node.start()
-    try:
-        node.lay_out()
+    with Box(tmp_path).running() as node:
         node.show_page("blog", b"<h1>Our garden</h1>")
         yield node
-        node.stop()
-    finally:
-        node.kill()
 
 
 def test_from_the_console_to_an_object_over_https(browser, box, tmp_path):

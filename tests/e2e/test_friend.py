@@ -20,7 +20,7 @@ from tests.e2e.default_boxes import (
     open_panel,
     set_up,
     switch_on_with_browser,
-    upload,
+    upload_in_browser,
 )
 from tests.requirements import require_programs
 from tests.tiers import ROOT
@@ -136,7 +136,7 @@ def test_a_box_is_restored_from_a_friend_after_a_wipe(tmp_path, monkeypatch):
         guest_box, guest = home(stack, playwright, both.box, tmp_path)
         set_up(host, host_box)
         set_up(guest, guest_box)
-        upload(guest, FILE)
+        upload_in_browser(guest, FILE)
         code, passphrase = accept(guest, invite(host))
 
         press(host, "Back up there")  # The host can't dial the guest, and uses the guest's link.

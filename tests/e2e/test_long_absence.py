@@ -27,7 +27,6 @@ from tests.e2e.default_boxes import (
     SLOW_MS,
     Box,
     claim,
-    fill,
     log_in,
     open_panel,
     press,
@@ -35,6 +34,7 @@ from tests.e2e.default_boxes import (
     start_cluster,
     switch_on_with_browser,
     t,
+    type_into,
 )
 from tests.process import CLIENT_PATH
 from tests.requirements import require_programs
@@ -130,10 +130,10 @@ def join(host, guest):
     see_title(page, "storage.title")
     press(page, "setup.next")
     page.get_by_role("radio", name=t("cluster.join")).check()
-    fill(page, "cluster.string", invitation)
+    type_into(page, "cluster.string", invitation)
     press(page, "setup.next")
-    fill(page, "place.zone", guest.name)
-    fill(page, "place.name", guest.name)
+    type_into(page, "place.zone", guest.name)
+    type_into(page, "place.name", guest.name)
     press(page, "place.start")
     see_title(page, "done.title")
     page.get_by_role("link", name=t("done.console")).click()

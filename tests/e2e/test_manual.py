@@ -60,7 +60,7 @@ def see(page, title):
     page.wait_for_load_state()
 
 
-def fill(page, label, text):
+def type_into(page, label, text):
     page.get_by_label(label, exact=True).fill(text)
 
 
@@ -73,8 +73,8 @@ def shoot(page, name):
 
 def set_up(page, box):
     page.goto(box.url)
-    fill(page, "Setup code", box.setup_code())
-    fill(page, "New password", PASSWORD)
+    type_into(page, "Setup code", box.setup_code())
+    type_into(page, "New password", PASSWORD)
     press(page, "Start")
     see(page, "Where should your data be stored?")
     page.get_by_role("radio", name="Samsung T7").check()
@@ -83,12 +83,12 @@ def set_up(page, box):
     expect(page.get_by_role("radio", name="Start a new cluster")).to_be_checked()
     press(page, "Next")
     see(page, "Where is this node?")
-    fill(page, "Location", "Home")
-    fill(page, "Node name", "attic")
+    type_into(page, "Location", "Home")
+    type_into(page, "Node name", "attic")
     press(page, "Start the node")
     see(page, "What will you store first?")
     page.get_by_role("radio", name=re.compile("^Files")).check()
-    fill(page, "Bucket name", "family")
+    type_into(page, "Bucket name", "family")
     page.evaluate("scrollTo(0, 0)")
     shoot(page, "wizard")
     press(page, "Create bucket")
@@ -120,7 +120,7 @@ def make_a_key(page):
     go_to(page, "Access")
     press(page, "New access key")
     dialog = page.get_by_role("dialog")
-    fill(dialog, "Name", "Anna's phone")
+    type_into(dialog, "Name", "Anna's phone")
     dialog.get_by_label("Bucket", exact=True).select_option(label="family")
     dialog.get_by_label("Permissions").select_option(label="Read and write")
     shoot(page, "key")
@@ -132,13 +132,13 @@ def make_a_key(page):
 def add_a_person(page):
     go_to(page, "People")
     press(page, "Add a person")
-    fill(page, "Name", "Anna")
-    fill(page, "Your own password", PASSWORD)
+    type_into(page, "Name", "Anna")
+    type_into(page, "Your own password", PASSWORD)
     press(page, "Create")
     press(page, "Done")
     press(page, "Give access")
     page.get_by_label("Bucket", exact=True).select_option(label="family")
-    fill(page, "New subfolder (optional)", "anna")
+    type_into(page, "New subfolder (optional)", "anna")
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_have_count(0)
     expect(page.get_by_text("family/anna")).to_be_visible()
@@ -160,7 +160,7 @@ def back_up(page):
 def open_the_invitation(page):
     press(page, "Invite a friend")
     page.get_by_label(re.compile("Your friend.s name")).fill("ben")
-    fill(page, "Space that you offer (GB)", "200")
+    type_into(page, "Space that you offer (GB)", "200")
     shoot(page, "friend")
     press(page, "Cancel")
 

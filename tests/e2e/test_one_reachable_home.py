@@ -12,7 +12,7 @@ from playwright.sync_api import expect, sync_playwright
 from tests.cluster.home_router import FRIEND, INSIDE, PCP_ONLY, homes
 from tests.e2e.browser import PASSWORD, check_accessible, launch, opened, picture
 from tests.e2e.conftest import ConsoleNode
-from tests.e2e.default_boxes import fill, log_in, open_panel, press, see_title, t
+from tests.e2e.default_boxes import log_in, open_panel, press, see_title, t, type_into
 from tests.process import NodeProcess
 from tests.requirements import require_programs
 from tests.waiting import until
@@ -89,8 +89,8 @@ def see_the_warning(page, boxes):
         assert (said.stdout, warning in said.stderr) == ("Nothing is wrong.\n", True)
         assert warning in box.run("status").stderr
         page.goto(box.url)
-        fill(page, "claim.code", box.setup_code())
-        fill(page, "claim.password", PASSWORD)
+        type_into(page, "claim.code", box.setup_code())
+        type_into(page, "claim.password", PASSWORD)
         press(page, "claim.button")
         page.wait_for_url(lambda url: "claim" not in url)
         log_in(page, box.url)
@@ -164,7 +164,7 @@ def test_the_survivors_are_told_the_truth_and_connect_directly(tmp_path, monkeyp
         until(lambda: ben.asked("CheckReachability", {})["routerPort"], 60)
         open_reconnection(page, cleo, ben)
         press(page, "rescue.address_title", name="ben")
-        fill(page, "rescue.address_field", NEW_OUTSIDE)
+        type_into(page, "rescue.address_field", NEW_OUTSIDE)
         press(page, "rescue.address_connect")
         see_title(page, "offline.gone.one")
         expect(page.get_by_role("button", name=t("gone.without", names="anna"))).to_be_visible()

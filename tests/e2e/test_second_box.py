@@ -112,13 +112,10 @@ def test_the_secret_alone_opens_nothing(boxes: list[Appliance], tmp_path: Path) 
     again = NodeProcess(tmp_path / "again")
     without_secret(again)
     shutil.copy(second.storage / "meta" / "joined.toml", tmp_path / "again" / "meta")
-    try:
-        again.start()
+    with again.running(lay_out=False, stop=False):
         name = again.cli("node", "id", "-q")[:16]
         until(lambda: f"node {name} is not admitted" in again.log_tail(), log=again.log_tail)
         assert json.loads(again.cli("json-api", "GetClusterHealth"))["connectedNodes"] == 1
-    finally:
-        again.kill()
 
 
 def test_with_new_settings_on_the_old_disk(boxes: list[Appliance]) -> None:

@@ -21,14 +21,14 @@ from tests.e2e.default_boxes import (
     chromium_on,
     claim,
     download,
-    fill,
     open_bucket,
     open_panel,
     press,
     see_title,
     set_up,
     t,
-    upload,
+    type_into,
+    upload_in_browser,
 )
 from tests.requirements import require_programs
 
@@ -80,8 +80,8 @@ def add(page: Page, box: Box, location: str, name: str, is_second: bool = False)
     dialog = page.get_by_role("dialog")
     expect(dialog.locator("datalist option[value=Home]")).to_have_count(1)
     expect(dialog.get_by_text(t("network.two_nodes"))).to_have_count(int(is_second))
-    fill(dialog, "nearby.code", code)
-    fill(dialog, "nearby.zone", location)
+    type_into(dialog, "nearby.code", code)
+    type_into(dialog, "nearby.zone", location)
     if is_second:
         look(page, "add")
     press(dialog, "nearby.take_in")
@@ -111,7 +111,7 @@ def remove_lost_node(page: Page, name: str, copies: int) -> None:
     look(page, f"{name}-verdict")
     dialog = page.get_by_role("dialog")
     press(page, "gone.without", names=name)
-    fill(dialog, "settings.password", PASSWORD)
+    type_into(dialog, "settings.password", PASSWORD)
     look(page, f"{name}-confirm")
     press(dialog, "gone.remove", names=name)
     see_closed(dialog)
@@ -133,7 +133,7 @@ def lose_one_of_two(page: Page, box: Box) -> None:
     page.get_by_test_id("files").set_input_files(file)
     expect(page.get_by_text(t("error.nodes_offline")).first).to_be_visible(timeout=60_000)
     remove_lost_node(page, "garage-2", copies=1)
-    upload(page, "alone.bin")
+    upload_in_browser(page, "alone.bin")
 
 
 def see_why_the_port_stays_closed(page: Page) -> None:
@@ -188,7 +188,7 @@ def test_set_up_pair_lose_replace_and_restore(network, boxes, tmp_path):
         set_up(page, first)
         second.switch_on()  # one at a time, so that their names are numbered in this order
         check_versioning(page)
-        upload(page, "before.bin")
+        upload_in_browser(page, "before.bin")
         see_why_the_port_stays_closed(page)
 
         add(page, second, "Office", "garage-2", is_second=True)
@@ -202,7 +202,7 @@ def test_set_up_pair_lose_replace_and_restore(network, boxes, tmp_path):
         third.destroy()
         spare.switch_on()
         see_health(page, "health.degraded")
-        upload(page, "meanwhile.bin")
+        upload_in_browser(page, "meanwhile.bin")
         delete(page, "before.bin")
         add(page, spare, "Parents", "garage-4")
         remove_lost_node(page, "garage-3", copies=3)

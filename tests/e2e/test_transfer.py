@@ -18,15 +18,10 @@ MARKUP = "<b>bold</b>"
 
 @pytest.fixture(scope="module")
 def other(tmp_path_factory):
-    node = NodeProcess(tmp_path_factory.mktemp("other"))
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(tmp_path_factory.mktemp("other")).running(stop=False) as node:
         key = node.create_key("application")
         with closing(boto_client(Site(node.endpoint, key))) as s3:
             yield SimpleNamespace(node=node, key=key, s3=s3)
-    finally:
-        node.kill()
 
 
 def fill_server(dialog, other, secret=None):

@@ -17,13 +17,8 @@ ICON = "/static/icon.svg"
 
 @pytest.fixture
 def box(tmp_path: Path) -> Iterator[Appliance]:
-    found = Appliance(tmp_path)
-    found.start()
-    try:
+    with Appliance(tmp_path).running(lay_out=False) as found:
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 def see(page: Page, title: str) -> None:

@@ -14,13 +14,8 @@ from tests.e2e.browser import check_accessible, check_fits, picture
 
 @pytest.fixture
 def box(tmp_path: Path) -> Iterator[Appliance]:
-    found = Appliance(tmp_path)
-    found.start()
-    try:
+    with Appliance(tmp_path).running(lay_out=False) as found:
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 class Person:
