@@ -64,7 +64,7 @@ def opened(node):
     return running_node(config, key, platform)
 
 
-def fill(node, numbers, size, files=None):
+def store_random_objects(node, numbers, size, files=None):
     """Store random objects in a stopped node, and the same in the directory `files`."""
     numbers = iter(numbers)
 
@@ -89,12 +89,8 @@ def fill(node, numbers, size, files=None):
 
 @contextlib.contextmanager
 def started(node):
-    node.start()
-    try:
+    with node.running(lay_out=False):
         yield
-        node.stop()
-    finally:
-        node.kill()
 
 
 def measure(name, command, node=None):
@@ -163,7 +159,7 @@ def compare_cpu(directory, asked):
     node, restored = new_node(directory / "node"), new_node(directory / "restored")
     files, folder = directory / "files", directory / "backup"
     count = asked.megabytes * 10**6 // LARGE_BYTES
-    fill(node, range(count), LARGE_BYTES, files)
+    store_random_objects(node, range(count), LARGE_BYTES, files)
     restic = ["restic", "--quiet", "--repo", directory / "restic", "--cache-dir", directory / "c"]
     subprocess.run([*restic, "init"], env=os.environ | PASSPHRASES, check=True, capture_output=True)
     cpu = {"restic backup": measure("restic backup", [*restic, "backup", files])}
@@ -195,8 +191,8 @@ def behind_slow_link(node):
 def use_link(directory, asked):
     guest, host = new_node(directory / "guest"), new_node(directory / "host")
     count = asked.megabytes * 10**6 // LARGE_BYTES
-    fill(guest, range(count), LARGE_BYTES)
-    fill(host, (), 0)
+    store_random_objects(guest, range(count), LARGE_BYTES)
+    store_random_objects(host, (), 0)
     with behind_slow_link(host), behind_slow_link(guest), started(host), started(guest):
         code = host.asked("InviteFriend", {"name": "guest", "space": 10**7 * asked.megabytes})
         guest.asked("AddFriend", {"code": code["code"], "name": "host"})
@@ -214,7 +210,7 @@ def scale(directory, asked):
         print(f"{count} objects", flush=True)
         node, restored = new_node(directory / "node"), new_node(directory / "restored")
         folder = directory / "backup"
-        fill(node, range(count), SMALL_BYTES)
+        store_random_objects(node, range(count), SMALL_BYTES)
         with started(node):
             scheduled_backup(node, folder)
         measure("restore", backup(restored, "restore", folder))
@@ -232,7 +228,7 @@ def in_cluster(directory, asked):
             with contextlib.closing(client_of(node, cluster.key)) as client:
                 for number in range(first, asked.objects[0], 16):
                     body = os.urandom(SMALL_BYTES)
-                    assert client.call("PUT", BUCKET, str(number), body=body).status == 200
+                    client.put(BUCKET, str(number), body)
 
         with ThreadPoolExecutor(16) as threads:
             list(threads.map(put_some, range(16)))

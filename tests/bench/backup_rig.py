@@ -17,7 +17,6 @@ from tests.bench.backup import PASSPHRASE, PASSPHRASES, opened, started
 from tests.bench.link_proxy import LinkProxy
 from tests.bench.report import AnonymousPeak, Processes
 from tests.process import REGION, Key, NodeProcess, free_ports
-from tests.sigv4 import Client, Signer
 from tests.waiting import until
 
 YEAR_SECONDS = 366 * 86_400
@@ -108,9 +107,7 @@ class S3Destination:
         return [way.carried_bytes for way in self._proxy.ways]
 
     def call(self, *request):
-        host = f"127.0.0.1:{self.server.s3_port}"
-        signer = Signer(host, self.key.access_key, self.key.secret_key, REGION)
-        with contextlib.closing(Client(self.server.endpoint, signer)) as client:
+        with self.server.s3_client(self.key) as client:
             return client.call(*request)
 
     @contextlib.contextmanager

@@ -47,9 +47,9 @@ from tests.bench.backup import (
     PASSPHRASE,
     SMALL_BYTES,
     backup,
-    fill,
     key_of,
     started,
+    store_random_objects,
 )
 from tests.bench.backup_rig import (
     WAIT_SECONDS,
@@ -150,7 +150,9 @@ def filled_node(bench, name, objects, size, *, with_files=False):
     with generating(directory) as is_needed:
         node = node_in(directory / "node")
         if is_needed:
-            fill(node, range(objects), size, directory / "files" if with_files else None)
+            store_random_objects(
+                node, range(objects), size, directory / "files" if with_files else None
+            )
     change_record(node, lambda _: BackupRecord())
     return node, directory
 
@@ -252,7 +254,7 @@ def changed(bench):
         with started(node):
             schedule(node, folder)
         before = files()
-        fill(node, random.sample(range(count), count // 100), SMALL_BYTES)
+        store_random_objects(node, random.sample(range(count), count // 100), SMALL_BYTES)
         with started(node):
             wait_until_quiet(node)
             costs.append(bench.measure(f"{count} objects", backup(node, "run"), node))
@@ -324,7 +326,9 @@ def damage(bench):
     yield
     folder, exported = directory / _new_name(), directory / "exported"
     for _ in range(3):
-        fill(node, random.sample(range(count), count // 100), SMALL_BYTES, directory / "files")
+        store_random_objects(
+            node, random.sample(range(count), count // 100), SMALL_BYTES, directory / "files"
+        )
         _must(backup(node, "create", folder, "--encrypt"))
     expected, inside, worst = _hashes(directory / "files"), asyncio.run(_blobs_by_file(folder)), 0
     paths = sorted(path for path in folder.rglob("*") if path.is_file())

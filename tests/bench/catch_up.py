@@ -18,9 +18,9 @@ from pathlib import Path
 
 from garage_lite.core.ids import BucketId
 from tests.bench.cluster_trouble import memory_of
-from tests.bench.filling import apart, fill, scattered
+from tests.bench.filling import apart, scattered, write_object_rows
 from tests.bench.rebuild import has_rows
-from tests.bench.slow_cluster import BUCKET, make_bucket
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket
 from tests.cluster.load import client_of
 from tests.cluster.machines import can_make_namespaces
 from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster, start_together
@@ -67,14 +67,14 @@ def prepare(
     cluster: ProcessCluster, objects: int, name: Callable[[int], bytes] = scattered
 ) -> None:
     cluster.start()
-    make_bucket(cluster)
+    make_settled_bucket(cluster)
     found = cluster.nodes[0].asked(f"GetBucketInfo?globalAlias={BUCKET}")
     bucket = BucketId(bytes.fromhex(found["id"]))
     for node in cluster.nodes:
         node.stop()
     stores = [str(node.directory / "meta" / "metalog") for node in cluster.nodes]
     with ThreadPoolExecutor(len(stores)) as pool:
-        list(pool.map(lambda store: apart(fill, store, bucket, objects, name), stores))
+        list(pool.map(lambda store: apart(write_object_rows, store, bucket, objects, name), stores))
     start_together(cluster.nodes)
     cluster.until_connected()
     cluster.settle(SECONDS_MAX)
@@ -85,8 +85,7 @@ def measure(cluster: ProcessCluster, objects: int, missed: int) -> str:
     behind.stop()
     client = client_of(first, cluster.key)
     for number in range(objects, objects + missed):
-        reply = client.call("PUT", BUCKET, scattered(number).decode(), body=b"x")
-        assert reply.status == 200, reply
+        client.put(BUCKET, scattered(number).decode(), b"x")
     time.sleep(QUIET_SECONDS)
     sent, used = sent_bytes(cluster), [cpu_seconds(first), cpu_seconds(second), 0]
     behind.start()

@@ -36,7 +36,7 @@ FRAMINGS = {
 }
 
 
-def put(signer: Signer, path: str, content: bytes, framing: Framing) -> Request:
+def chunked_request(signer: Signer, path: str, content: bytes, framing: Framing) -> Request:
     """Return a PUT of `content`, signed with the current time."""
     extra = {"content-encoding": "aws-chunked", "x-amz-decoded-content-length": str(len(content))}
     if framing.has_trailer:

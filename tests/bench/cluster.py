@@ -30,7 +30,7 @@ from tests.bench.cluster_trouble import frozen, rebalance
 from tests.bench.healing import healing
 from tests.bench.link_proxy import LinkProxy
 from tests.bench.report import Processes, Report
-from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket, slow_cluster
 from tests.bench.wire import Request, drive, request
 from tests.cluster.load import client_of
 from tests.cluster.processes import ProcessCluster
@@ -47,7 +47,7 @@ LINE_BYTES = 16 * MIB
 
 def latency(asked: argparse.Namespace, directory: Path) -> None:
     with slow_cluster(directory, asked.delay_ms, asked.mbps) as cluster:
-        make_bucket(cluster)
+        make_settled_bucket(cluster)
         client = client_of(cluster.nodes[0], cluster.key)
         round_trip = 2 * asked.delay_ms / 1000
         time.sleep(5)  # until the nodes have measured their links
@@ -101,7 +101,7 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
         return lambda: [call("POST", key, f"uploadId={upload}", document.encode())]
 
     def deleting(number: int, version: str = "") -> Callable[[], list[Reply]]:
-        fill(client, [f"many/{number}/{n}" for n in range(1000)], small)
+        store_many(client, [f"many/{number}/{n}" for n in range(1000)], small)
         keys = "".join(
             f"<Object><Key>many/{number}/{n}</Key>{version}</Object>" for n in range(1000)
         )
@@ -130,7 +130,7 @@ def operations(client: Client) -> dict[str, Callable[[int], Callable[[], list[Re
     }
 
 
-def fill(client: Client, keys: list[str], body: bytes) -> None:
+def store_many(client: Client, keys: list[str], body: bytes) -> None:
     """Store many objects, a hundred at a time."""
     paths = [f"/{BUCKET}/{key}" for key in keys]
     heads = [request("PUT", path, client.signer.sign("PUT", path), body) for path in paths]
@@ -173,8 +173,7 @@ def bulk(cluster: ProcessCluster, client: Client, asked: argparse.Namespace) -> 
         get = BIG_BYTES / (time.perf_counter() - began)
         assert reply.body == body
         print(f"GET at node {number}: {get / 1e6:.2f} MB/s, {get / line:.0%} of the line")
-    begun = client.call("POST", BUCKET, "copy", "uploads=")
-    query = "partNumber=1&uploadId=" + re.findall("<UploadId>([^<]+)<", begun.body.decode())[0]
+    query = "partNumber=1&uploadId=" + client.begin_upload(BUCKET, "copy")
     began = time.perf_counter()
     reply = client.call("PUT", BUCKET, "copy", query, extra={"x-amz-copy-source": f"/{BUCKET}/big"})
     copy = BIG_BYTES / (time.perf_counter() - began)
@@ -212,7 +211,7 @@ async def line_bytes_per_second(delay_ms: float, mbps: float) -> float:
 
 def cost(asked: argparse.Namespace, directory: Path) -> None:
     with slow_cluster(directory, 0, 0) as cluster:
-        make_bucket(cluster)
+        make_settled_bucket(cluster)
         pids = [node.process.pid for node in cluster.nodes if node.process is not None]
         report = Report(Processes(pids))
         body = random.Random(3).randbytes(BIG_BYTES)

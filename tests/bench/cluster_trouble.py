@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.bench.callers import ECHO, Callers, Request
 from tests.bench.report import Processes
-from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket, slow_cluster
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster
@@ -43,7 +43,7 @@ _SCANNED: dict[Path, tuple[int, int, dict[bytes, int]]] = {}
 
 def frozen(asked: argparse.Namespace, directory: Path) -> None:
     with slow_cluster(directory, asked.delay_ms, asked.mbps) as cluster:
-        make_bucket(cluster)
+        make_settled_bucket(cluster)
         pause = asked.pause_ms / 1000
         nodes = [cluster.nodes[number % 2] for number in range(CALLERS)]
         callers = Callers([client_of(node, cluster.key) for node in nodes], BUCKET, pause)
@@ -132,8 +132,8 @@ class Loader(threading.Thread):
 
 def rebalance(asked: argparse.Namespace, directory: Path) -> None:
     with slow_cluster(directory, asked.delay_ms, asked.mbps, count=4) as cluster:
-        make_bucket(cluster)
-        fill(cluster)
+        make_settled_bucket(cluster)
+        store_large_and_small(cluster)
         wanted = set(blocks_of(cluster.nodes[0]))
         memory = {node: memory_of(node) for node in cluster.nodes}
         for processes in memory.values():
@@ -165,17 +165,15 @@ def rebalance(asked: argparse.Namespace, directory: Path) -> None:
             )
 
 
-def fill(cluster: ProcessCluster) -> None:
+def store_large_and_small(cluster: ProcessCluster) -> None:
     client, source = client_of(cluster.nodes[0], cluster.key, 120), random.Random(4)
     for number in range(DATA_BYTES // (8 * MIB)):
-        reply = client.call("PUT", BUCKET, f"there/{number}", body=source.randbytes(8 * MIB))
-        assert reply.status == 200, reply
+        client.put(BUCKET, f"there/{number}", source.randbytes(8 * MIB))
 
     def put_small(first: int) -> None:
         client = client_of(cluster.nodes[0], cluster.key, 120)
         for number in range(first, SMALL_OBJECTS, CALLERS):
-            reply = client.call("PUT", BUCKET, f"small/{number}", body=b"x" * 1000)
-            assert reply.status == 200, reply
+            client.put(BUCKET, f"small/{number}", b"x" * 1000)
 
     with ThreadPoolExecutor(CALLERS) as threads:  # each PUT takes a round trip
         list(threads.map(put_small, range(CALLERS)))

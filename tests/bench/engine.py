@@ -113,7 +113,7 @@ async def lateness(store: MetadataStore, seconds: float, rows: int, count: int) 
     print(f"loop late at {rows * 200} rows/s: p50 {p50:.2f} p99 {p99:.2f} max {late[-1]:.2f} ms")
 
 
-async def fill(store: MetadataStore, rows: int, unit: float) -> None:
+async def measure_commits(store: MetadataStore, rows: int, unit: float) -> None:
     pairs: list[list[tuple[bytes, bytes | None]]] = []
     spent_making = 0.0
     begun, cpu = time.perf_counter(), time.process_time()
@@ -252,7 +252,7 @@ async def child(directory: str, rows: int) -> None:
     print(f"calibration {unit:.4f} us a turn")
     base = anonymous_kib()
     store = await MetadataStore.open(LocalFiles(), directory, RealClock(), Entropy(), OPTIONS)
-    await fill(store, rows, unit)
+    await measure_commits(store, rows, unit)
     print(f"RssAnon {anonymous_kib() / 1024:.1f} MiB, {(anonymous_kib() - base) / 1024:.1f} more")
     read(store, rows, unit)
     await single(store, unit, 1, 500)

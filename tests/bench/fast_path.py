@@ -17,8 +17,8 @@ from pathlib import Path
 
 from tests.bench.report import Processes
 from tests.bench.wire import Request, drive, request
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import UNSIGNED, Client, Signer
+from tests.process import NodeProcess
+from tests.sigv4 import UNSIGNED
 
 OBJECTS = 50
 REQUESTS = 5_000
@@ -38,14 +38,13 @@ def prepare(node: NodeProcess) -> list[Request]:
     """Store the objects, and return the requests of one round."""
     node.lay_out()
     key = node.create_key("bench")
-    signer = Signer(node.endpoint.partition("//")[2], key.access_key, key.secret_key, REGION)
-    client = Client(node.endpoint, signer)
-    assert client.call("PUT", "bench").status == 200
+    client = node.s3_client(key)
+    client.make_bucket("bench")
     gets = []
     for number in range(OBJECTS):
-        assert client.call("PUT", "bench", str(number), body=bytes(1000)).status == 200
+        client.put("bench", str(number), bytes(1000))
         path = f"/bench/{number}"
-        gets.append(request("GET", path, signer.sign("GET", path, "", UNSIGNED)))
+        gets.append(request("GET", path, client.signer.sign("GET", path, "", UNSIGNED)))
     return [Request(gets[number % OBJECTS]) for number in range(REQUESTS)]
 
 

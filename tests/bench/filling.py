@@ -16,7 +16,6 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
@@ -28,8 +27,7 @@ from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.engine import anonymous_kib
 from tests.bench.report import Processes, Report
 from tests.bench.s3 import Bench
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import Signer
+from tests.process import NodeProcess
 
 BUCKET = "bench"
 META = ObjectMeta((("content-type", "image/jpeg"), ("x-amz-meta-mtime", "1700000000.123456")))
@@ -82,7 +80,9 @@ async def opened(metalog: str) -> MetadataStore:
     return await MetadataStore.open(LocalFiles(), metalog, SystemClock(), SystemEntropy(), options)
 
 
-async def fill(metalog: str, bucket: BucketId, count: int, name: Callable[[int], bytes]) -> str:
+async def write_object_rows(
+    metalog: str, bucket: BucketId, count: int, name: Callable[[int], bytes]
+) -> str:
     """Write `count` objects, wait for compaction to finish, and return a summary line."""
     store = await opened(metalog)
     began, cpu = time.perf_counter(), time.process_time()
@@ -185,8 +185,7 @@ class ScaleNode:
         self.process.start()
         self.process.lay_out()
         key = self.process.create_key("bench")
-        host = urlsplit(self.process.endpoint).netloc
-        self.signer = Signer(host, key.access_key, key.secret_key, REGION)
+        self.signer = self.process.signer(key)
         self.process.cli("bucket", "create", BUCKET)
         self.process.cli(
             "bucket", "allow", "--read", "--write", "--owner", BUCKET, "--key", "bench"
@@ -200,7 +199,7 @@ class ScaleNode:
 
     def fill(self, count: int, name: Callable[[int], bytes]) -> None:
         self.process.stop()
-        print(apart(fill, self.metalog, self.bucket, count, name), flush=True)
+        print(apart(write_object_rows, self.metalog, self.bucket, count, name), flush=True)
 
     def bench(self) -> Bench:
         """Return a client for the running node, with its own report."""

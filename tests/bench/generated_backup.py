@@ -27,7 +27,7 @@ from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.pack import Kind, PackBuilder
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, encode_root
 from garage_lite.services.backup.repository.tables import CHUNK_BYTES, read_manifest
-from tests.bench.backup import PASSPHRASE, PASSPHRASES, backup, fill, key_of, opened
+from tests.bench.backup import PASSPHRASE, PASSPHRASES, backup, key_of, opened, store_random_objects
 
 LARGE_SIZES = (1_500_000, 2_500_000)
 """A million files have 2 TB and 2.5 million blocks."""
@@ -110,7 +110,7 @@ async def _template(node, folder):
 
 def generate(node, folder, small, small_bytes, large=0):
     """Make a backup of a new node. It has `small` real objects, and then `large` others."""
-    fill(node, (), 0)
+    store_random_objects(node, (), 0)
     words = backup(node, "create", folder, "--encrypt")
     subprocess.run(words, env=os.environ | PASSPHRASES, capture_output=True, check=True)
     bucket, keys, root, manifest = asyncio.run(_template(node, folder))

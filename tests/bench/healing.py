@@ -14,7 +14,7 @@ from pathlib import Path
 
 from tests.bench.callers import Callers
 from tests.bench.cluster_trouble import CALM_SECONDS, MIB, blocks_of, memory_of, tell
-from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket, slow_cluster
 from tests.bench.wire import Request, drive, request
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
@@ -29,7 +29,7 @@ SECONDS_MAX = 1800.0
 
 def healing(asked: argparse.Namespace, directory: Path) -> None:
     with slow_cluster(directory, asked.delay_ms, asked.mbps, count=4) as cluster:
-        make_bucket(cluster)
+        make_settled_bucket(cluster)
         first, second, hurt, new = cluster.nodes
         for count, size in OBJECTS:
             _fill(client_of(first, cluster.key), count, size)

@@ -47,7 +47,9 @@ def names(count: int) -> Iterator[bytes]:
             yield b"year/%05d/IMG_%08d.jpg" % (own // 1000, own)
 
 
-async def put(store: MetadataStore, keys: Iterator[bytes], clock: int, marker: bool) -> None:
+async def write_version_rows(
+    store: MetadataStore, keys: Iterator[bytes], clock: int, marker: bool
+) -> None:
     rows: list[tuple[bytes, bytes | None]] = []
     for number, key in enumerate(keys):
         stamp = VersionTimestamp(clock + number, 0, VersionId(number.to_bytes(16, "big")))
@@ -111,7 +113,7 @@ async def main() -> None:
     unit = calibration_us()
     try:
         begun = time.perf_counter()
-        await put(store, names(arguments.objects), clock.now_us(), marker=False)
+        await write_version_rows(store, names(arguments.objects), clock.now_us(), marker=False)
         taken, status = time.perf_counter() - begun, store.status()
         print(f"filled in {taken:.0f} s wall: {status.rows} rows in {status.sstables} segments")
         await measure(listing, unit, "all keys", b"", b"")
@@ -120,7 +122,7 @@ async def main() -> None:
         await measure(listing, unit, "folders of 1,000", b"year/", b"/")
         deleted = min(DELETED, (arguments.objects - 1) // 3)  # keep one key in `big/`
         gone = (b"big/IMG_%08d.jpg" % number for number in range(deleted))
-        await put(store, gone, clock.now_us(), marker=True)
+        await write_version_rows(store, gone, clock.now_us(), marker=True)
         begun, cpu = time.perf_counter(), time.thread_time()
         page = await listing.objects(BUCKET, prefix=b"big/", limit=1)
         wall, cpu = (time.perf_counter() - begun) * 1000, (time.thread_time() - cpu) * 1000

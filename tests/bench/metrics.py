@@ -30,7 +30,7 @@ ROWS_AT_ONCE = 2000
 ANSWERS = 50
 
 
-async def fill(node: NodeProcess, objects: int) -> None:
+async def write_table_rows(node: NodeProcess, objects: int) -> None:
     config = load(str(node.config), GlobalFlags())
     world = Platform(LocalFiles(), SystemClock(), SystemEntropy())
     world.files.make_directory(config.metadata_dir)
@@ -58,9 +58,8 @@ def main() -> None:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         node = NodeProcess(Path(directory))
-        asyncio.run(fill(node, options.objects))
-        node.start()
-        try:
+        asyncio.run(write_table_rows(node, options.objects))
+        with node.running(lay_out=False, stop=False):
             assert node.process is not None
             server = Processes([node.process.pid])
             for name, answers in (("first", 1), ("later", ANSWERS)):
@@ -69,8 +68,6 @@ def main() -> None:
                 took = (time.monotonic() - begun) / answers
                 spent = (server.cpu_seconds() - cpu) / answers
                 print(f"{name}: {took * 1e3:.1f} ms, CPU {spent * 1e3:.1f} ms, {size} bytes")
-        finally:
-            node.kill()
 
 
 if __name__ == "__main__":

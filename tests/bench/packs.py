@@ -71,7 +71,7 @@ def rows_of(bucket, number, block):
     ]
 
 
-async def fill(metalog, data, bucket, count):
+async def write_packed_objects(metalog, data, bucket, count):
     metadata, clock = await opened(metalog), SystemClock()
     replica = Replica(metadata)
     store = await PackedBlocks.open(
@@ -114,7 +114,7 @@ def restart_seconds(node):
 def measure(directory, count):
     node = ScaleNode(directory)
     node.process.stop()
-    apart(fill, node.metalog, str(directory / "data"), node.bucket, count)
+    apart(write_packed_objects, node.metalog, str(directory / "data"), node.bucket, count)
     after_stop, after_kill = [], []
     for turn in range(3):
         after_stop.append(restart_seconds(node))

@@ -110,13 +110,11 @@ def measure(node):
 
 
 def main():
-    with tempfile.TemporaryDirectory() as directory:
-        node = NodeProcess(Path(directory))
-        node.start()
-        try:
-            measure(node)
-        finally:
-            node.kill()
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        NodeProcess(Path(directory)).running(lay_out=False, stop=False) as node,
+    ):
+        measure(node)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from pathlib import Path
 from garage_lite.core.block.markers import MARKER_NAME
 from tests.bench.callers import Callers
 from tests.bench.cluster_trouble import CALM_SECONDS, blocks_of, memory_of, tell
-from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket, slow_cluster
 from tests.bench.wire import Request, drive, request
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.load import client_of
@@ -61,14 +61,14 @@ def replace_node(cluster: ProcessCluster) -> ClusterNode:
 LOSSES = {"data-disk": lose_data_disk, "both-disks": lose_both_disks, "node": replace_node}
 
 
-def fill(cluster: ProcessCluster, count: int, size: int) -> None:
+def store_and_grow(cluster: ProcessCluster, count: int, size: int) -> None:
     """Write the objects to a single node, which is quickest, and then grow to three."""
     first = cluster.nodes[0]
     for node in cluster.nodes:
         node.configure(copies='"auto"')
     alone = ProcessCluster([first])
     alone.start()
-    make_bucket(alone)
+    make_settled_bucket(alone)
     cluster.key = alone.key
     client, source = client_of(first, cluster.key), random.Random(1)
 
@@ -140,7 +140,7 @@ def main() -> None:
             asked.delay_ms,
             asked.mbps,
             count=4,
-            prepare=lambda cluster: fill(cluster, asked.count, asked.size),
+            prepare=lambda cluster: store_and_grow(cluster, asked.count, asked.size),
         ) as cluster,
     ):
         print(f"loaded in {time.perf_counter() - began:.0f} s; one link needs {link_seconds:.0f} s")

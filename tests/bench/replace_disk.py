@@ -19,8 +19,7 @@ from pathlib import Path
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from tests.bench.report import Processes
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import Client, Signer
+from tests.process import NodeProcess
 from tests.stored_blocks import pack_bytes, pack_files
 from tests.waiting import until
 
@@ -33,15 +32,14 @@ def configure(node: NodeProcess, *directories: Path) -> None:
     node.config.write_text(text)
 
 
-def fill(node: NodeProcess, size: int, object_bytes: int) -> None:
+def store_random_objects(node: NodeProcess, size: int, object_bytes: int) -> None:
     node.lay_out()
     key = node.create_key("bench")
-    signer = Signer(f"127.0.0.1:{node.s3_port}", key.access_key, key.secret_key, REGION)
-    with contextlib.closing(Client(node.endpoint, signer)) as client:
-        assert client.call("PUT", "bench").status == 200
+    with node.s3_client(key) as client:
+        client.make_bucket("bench")
         for number in range(size // object_bytes):
             body = os.urandom(object_bytes)
-            assert client.call("PUT", "bench", str(number), body=body).status == 200
+            client.put("bench", str(number), body)
 
 
 def uncache(directory: Path) -> None:
@@ -76,7 +74,7 @@ def time_job(node: NodeProcess, old: Path) -> float:
 def run(node: NodeProcess, old: Path, new: Path, size: int, object_bytes: int) -> None:
     configure(node, old)
     node.start()
-    fill(node, size, object_bytes)
+    store_random_objects(node, size, object_bytes)
     node.stop()
     megabytes, cp_seconds = pack_bytes(old) / 1e6, time_cp(old, new)
     configure(node, old, new)

@@ -201,10 +201,7 @@ def get_big(bench: Bench, options: argparse.Namespace) -> None:
 
 def multipart(bench: Bench, options: argparse.Namespace) -> None:
     bench.client.close()  # Earlier phases may have left the connection idle for too long.
-    begun = bench.client.call("POST", bench.bucket, "multipart", "uploads=")
-    found = re.search(rb"<UploadId>([^<]+)<", begun.body)
-    assert found is not None, begun
-    upload = quote(found[1].decode(), safe="")
+    upload = quote(bench.client.begin_upload(bench.bucket, "multipart"), safe="")
     requests = []
     for number in range(1, options.big_mib * MIB // PART_BYTES + 1):
         body = bench.content(PART_BYTES)
@@ -321,15 +318,13 @@ def own_node(
     node = TlsNode(directory) if tls else NodeProcess(directory)
     with patch.dict(os.environ, environment):
         node.start()
-    try:
+    with node:
         assert node.process is not None
         node.lay_out()
         key = node.create_key("bench")
-        signer = Signer(urlsplit(node.endpoint).netloc, key.access_key, key.secret_key, REGION)
+        signer = node.signer(key)
         yield node.endpoint, node.process.pid, signer
         node.stop()
-    finally:
-        node.kill()
 
 
 def parse_options() -> argparse.Namespace:

@@ -209,7 +209,7 @@ def multipart(directory: Path, options: argparse.Namespace) -> None:
     node = ScaleNode(directory / "node")
     bench = node.bench()
     contents = [bench.content(PART_BYTES) for _ in range(PART_CONTENTS)]
-    upload = begin_upload(bench)
+    upload = bench.client.begin_upload(BUCKET, "20GB")
     etags: list[str] = []
     written: list[int] = []
     pid = bench.report.server.roots[0]
@@ -250,13 +250,6 @@ def multipart(directory: Path, options: argparse.Namespace) -> None:
 def _one(bench: Bench, method: str, query: str, body: bytes) -> str:
     (answer,) = drive(bench.address, 1, [bench.make(method, "20GB", body, query)])
     return answer.etag
-
-
-def begin_upload(bench: Bench) -> str:
-    reply = bench.client.call("POST", BUCKET, "20GB", "uploads=")
-    found = re.search(rb"<UploadId>([^<]+)<", reply.body)
-    assert found is not None, reply
-    return found[1].decode()
 
 
 def complete_upload(bench: Bench, upload: str, etags: list[str]) -> None:

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from tests.bench.report import Processes, Report
 from tests.bench.wire import Request, drive, request
-from tests.process import REGION, NodeProcess, free_ports
-from tests.sigv4 import Client, Signer
+from tests.process import NodeProcess, free_ports
+from tests.sigv4 import Client
 
 PAGES = 50
 PAGE_BYTES = 10_000
@@ -34,13 +34,12 @@ def shown(port: int) -> str:
 
 def publish(node: NodeProcess) -> Client:
     key = node.create_key("bench")
-    signer = Signer(node.endpoint.partition("//")[2], key.access_key, key.secret_key, REGION)
-    client = Client(node.endpoint, signer)
-    assert client.call("PUT", "bench").status == 200
+    client = node.s3_client(key)
+    client.make_bucket("bench")
     for number in range(PAGES):
         line = hashlib.sha256(str(number).encode()).hexdigest().encode()
         page = (line * (PAGE_BYTES // len(line) + 1))[:PAGE_BYTES]
-        assert client.call("PUT", "bench", f"page-{number}.html", body=page).status == 200
+        client.put("bench", f"page-{number}.html", page)
     node.cli("bucket", "website", "--allow", "bench")
     return client
 
@@ -83,9 +82,7 @@ def main() -> None:
         (port,) = free_ports(1)
         with node.config.open("a") as config:
             config.write(shown(port))
-        node.start()
-        try:
-            node.lay_out()
+        with node.running():
             client = publish(node)
             assert node.process is not None
             report = Report(Processes([node.process.pid]))
@@ -98,9 +95,6 @@ def main() -> None:
             set_rules(client)
             run(report, port, f"page of 10 KB, {RULES} rules", 64, {})
             report.tell_least()
-            node.stop()
-        finally:
-            node.kill()
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.bench.site import BROWSER
-from tests.bench.slow_cluster import BUCKET, make_bucket, slow_cluster
+from tests.bench.slow_cluster import BUCKET, make_settled_bucket, slow_cluster
 from tests.cluster.load import client_of
 from tests.cluster.processes import ClusterNode
 from tests.process import free_ports
@@ -68,11 +68,11 @@ def main() -> None:
         tempfile.TemporaryDirectory() as directory,
         slow_cluster(Path(directory), options.delay_ms, 50, configure=configure) as cluster,
     ):
-        make_bucket(cluster)
+        make_settled_bucket(cluster)
         first = cluster.nodes[0]
         with closing(client_of(first, cluster.key)) as client:
             for key, size in SIZES.items():
-                assert client.call("PUT", BUCKET, key, body=os.urandom(size)).status == 200
+                client.put(BUCKET, key, os.urandom(size))
         first.cli("bucket", "website", "--allow", "--error-document", "404.html", BUCKET)
         print("without a cache time")
         measure(addresses[-1], options.seconds / 5)

@@ -80,7 +80,6 @@ def start_proxy(
     return subprocess.Popen([*command, *link])
 
 
-def make_bucket(cluster: ProcessCluster) -> None:
-    reply = client_of(cluster.nodes[0], cluster.key).call("PUT", BUCKET)
-    assert reply.status == 200, reply
+def make_settled_bucket(cluster: ProcessCluster) -> None:
+    client_of(cluster.nodes[0], cluster.key).make_bucket(BUCKET)
     cluster.settle()

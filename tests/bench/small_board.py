@@ -62,10 +62,7 @@ def await_log(node: NodeProcess, pattern: str) -> str:
 
 
 def run(directory: Path, gigabytes: float) -> None:
-    node = NodeProcess(directory)
-    node.start()
-    try:
-        node.lay_out()
+    with NodeProcess(directory).running() as node:
         key = node.create_key("small-board")
         file = directory / "file"
         digest = random_file(file, gigabytes)
@@ -101,9 +98,6 @@ def run(directory: Path, gigabytes: float) -> None:
         with told("rebalance to a second disk", node):
             node.cli("repair", "--yes", "rebalance")
             print(await_log(node, r"rebalance finished.*"))
-        node.stop()
-    finally:
-        node.kill()
 
 
 def main() -> None:

@@ -9,8 +9,7 @@ import ssl
 import sys
 from pathlib import Path
 
-from tests.process import PROGRAM, REGION, NodeProcess, free_ports
-from tests.sigv4 import Client, Signer
+from tests.process import PROGRAM, NodeProcess, free_ports
 from tests.tiers import ROOT
 from tests.web.certificates import make_certificate
 
@@ -50,9 +49,7 @@ class Peer(NodeProcess):
     @contextlib.contextmanager
     def s3(self, bucket):
         """Provide a function that sends requests on one connection, and asserts their success."""
-        host = f"127.0.0.1:{self.s3_port}"
-        signer = Signer(host, self.key.access_key, self.key.secret_key, REGION)
-        with contextlib.closing(Client(self.endpoint, signer, tls=self.trust)) as client:
+        with self.s3_client(self.key, tls=self.trust) as client:
 
             def call(method, key="", **options):
                 reply = client.call(method, bucket, key, **options)
