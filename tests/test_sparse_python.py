@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests import process
-from tests.process import REGION, NodeProcess
-from tests.sigv4 import Client, Signer
+from tests.process import NodeProcess
+from tests.sigv4 import Client
 
 pytestmark = pytest.mark.tier("slow")
 
@@ -20,25 +20,24 @@ SIZES = (100, 20_000, 3_000_000)
 """An inline object, one small block, and several blocks."""
 
 
-@pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[NodeProcess]:
+@pytest.fixture(name="node")
+def sparse_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[NodeProcess]:
     program = Path(__file__).with_name("sparse_python.py")
     monkeypatch.setattr(process, "PROGRAM", [sys.executable, "-P", str(program)])
-    node = NodeProcess(tmp_path)
-    yield node
-    node.kill()
+    with NodeProcess(tmp_path) as node:
+        yield node
 
 
 def test_a_node_stores_restarts_and_serves(node: NodeProcess, tmp_path: Path) -> None:
     node.start()
     node.lay_out()
     key = node.create_key("test")
-    signer = Signer(f"127.0.0.1:{node.s3_port}", key.access_key, key.secret_key, REGION)
+    signer = node.signer(key)
     bodies = {str(size): random.Random(size).randbytes(size) for size in SIZES}
     with contextlib.closing(Client(node.endpoint, signer)) as client:
-        assert client.call("PUT", "photos").status == 200
+        client.make_bucket("photos")
         for name, body in bodies.items():
-            assert client.call("PUT", "photos", name, body=body).status == 200
+            client.put("photos", name, body)
     for end in (node.kill, node.stop):
         end()
         node.start()

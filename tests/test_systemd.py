@@ -161,9 +161,7 @@ def test_a_real_node_says_how_it_does(
     monkeypatch.setenv("NOTIFY_SOCKET", listener.getsockname())
     monkeypatch.setenv("WATCHDOG_USEC", "600000")
     listener.settimeout(20)
-    node = NodeProcess(tmp_path)
-    try:
-        node.start()
+    with NodeProcess(tmp_path).running(lay_out=False, stop=False) as node:
         assert listener.recv(500).startswith(b"READY=1")
         assert listener.recv(500) == b"WATCHDOG=1"
         assert node.process is not None
@@ -173,5 +171,3 @@ def test_a_real_node_says_how_it_does(
         node.stop()
         while not (last := listener.recv(500)).startswith(b"STOPPING=1"):
             assert last == b"WATCHDOG=1"
-    finally:
-        node.kill()

@@ -74,8 +74,7 @@ async def test_the_owner_hears_of_an_outage_and_of_its_end(tmp_path, fault, kind
         return [each["turn"] for each in found if each["kind"] == kind]
 
     async with webhook() as hook:
-        try:
-            box.start()
+        with box.running(lay_out=False, stop=False):
             await until_async(box.code_file.exists)
             box.set_up(finish=True)
             box.cli("json-api", "UpdateAlertSettings", json.dumps({"webhook": {"url": hook.url}}))
@@ -91,8 +90,6 @@ async def test_the_owner_hears_of_an_outage_and_of_its_end(tmp_path, fault, kind
             await until_async(lambda: len(hook.got) == 2)
             await until_async(lambda: asyncio.to_thread(events))
             assert events() == ["ended", "begun"]
-        finally:
-            box.kill()
     told = [json.loads(body)["event"] for _, body in hook.got]
     assert [(each["kind"], each["turn"]) for each in told] == [(kind, "begun"), (kind, "ended")]
     assert told[0]["detail"]["name"] == "home" and "s3cr3t" not in box.log.read_text()

@@ -21,13 +21,9 @@ pytestmark = pytest.mark.timeout(600)
 def box(tmp_path: Path) -> Iterator[Box]:
     found = Box(tmp_path)
     found.install(make_program(tmp_path / "old", OLD))
-    found.start()
-    try:
+    with found.running(lay_out=False):
         found.claim()
         yield found
-        found.stop()
-    finally:
-        found.kill()
 
 
 def awaited(client: Client, version: str) -> Any:

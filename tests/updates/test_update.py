@@ -53,16 +53,13 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory
 
 
-@pytest.fixture
-def node(tmp_path: Path, release: Path) -> Iterator[ProgramNode]:
+@pytest.fixture(name="node")
+def node_of_old_version(tmp_path: Path, release: Path) -> Iterator[ProgramNode]:
     """Provide a running node of the old version."""
     found = ProgramNode(tmp_path)
     found.install(release / "old")
-    found.start()
-    try:
+    with found.running(lay_out=False, stop=False):
         yield found
-    finally:
-        found.kill()
 
 
 def beside(node: ProgramNode) -> set[str]:

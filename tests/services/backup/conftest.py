@@ -7,9 +7,6 @@ from tests.services.backup.machine import Machine
 
 @pytest.fixture
 def machine(tmp_path):
-    machine = Machine(tmp_path)
-    try:
+    with Machine(tmp_path) as machine:
         machine.set_up()
         yield machine
-    finally:
-        machine.kill()

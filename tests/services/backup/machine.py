@@ -6,8 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.process import PROGRAM, REGION, NodeProcess
-from tests.sigv4 import Client, Signer
+from tests.process import PROGRAM, NodeProcess
 
 MANUAL = Path(__file__).parents[3] / "garage_lite/web/manual"
 BUCKET = "photos"
@@ -46,8 +45,7 @@ class Machine(NodeProcess):
         self.call("PUT")
 
     def client(self):
-        host = f"127.0.0.1:{self.s3_port}"
-        return Client(self.endpoint, Signer(host, self.key.access_key, self.key.secret_key, REGION))
+        return self.s3_client(self.key)
 
     def call(self, method, key="", body=b""):
         client = self.client()

@@ -269,9 +269,7 @@ def test_a_schedule_survives_an_update_and_its_rollback(released_tree, tmp_path)
         return (found := node.asked("GetBackupStatus"))["lastGood"] and not found["isRunning"]
 
     node.tree = released_tree
-    try:
-        node.start()
-        node.lay_out()
+    with node.running(stop=False):
         node.asked("SetBackupSchedule", {"folder": str(old), "intervalSeconds": 3600})
         until(has_backed_up)
         before = node.asked("GetBackupStatus")["schedule"]
@@ -284,5 +282,3 @@ def test_a_schedule_survives_an_update_and_its_rollback(released_tree, tmp_path)
         kept, added = restart_with(ROOT)["destinations"]
         assert (kept["generations"], kept["suggestsHistory"]) == (1, True)
         assert added["isEncrypted"] and not added["suggestsHistory"]
-    finally:
-        node.kill()

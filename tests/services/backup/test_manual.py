@@ -13,9 +13,7 @@ import pytest
 from garage_lite.web.admin.openapi import document
 from tests.cluster.processes import process_cluster
 from tests.durability.load import ValidStates, Writer, settle
-from tests.process import REGION
 from tests.services.backup.machine import BUCKET, SECONDS_MAX, Machine, command, examples
-from tests.sigv4 import Client, Signer
 from tests.stored_blocks import file_contents
 from tests.waiting import until
 from tests.web.admin.schema_check import Checker
@@ -112,8 +110,7 @@ def test_an_encrypted_folder_and_an_s3_server_hide_everything_and_restore(machin
     listed = machine.follow([show], os.environ | {"GARAGE_BACKUP_PASSPHRASE": typed})
     assert "The backup is encrypted" in listed
     (tmp_path / "server").mkdir()
-    server = Machine(tmp_path / "server")
-    try:
+    with Machine(tmp_path / "server") as server:
         server.set_up()
         address = f"{server.endpoint}/backups/home"
         schedule, confirm, run = (
@@ -150,8 +147,6 @@ def test_an_encrypted_folder_and_an_s3_server_hide_everything_and_restore(machin
         machine.start()
         assert machine.call("GET", "secret-name") == b"secret-content" * 1000
         assert f"in {address} (1 object" in machine.follow([run])
-    finally:
-        server.kill()
 
 
 def test_a_cluster_with_a_node_down_is_backed_up_and_restored_onto_one_node(tmp_path):
@@ -161,14 +156,13 @@ def test_a_cluster_with_a_node_down_is_backed_up_and_restored_onto_one_node(tmp_
         first, second, third = cluster.nodes
 
         def client_of(node):
-            signer = Signer(node.host, cluster.key.access_key, cluster.key.secret_key, REGION)
-            return contextlib.closing(Client(node.endpoint, signer))
+            return node.s3_client(cluster.key)
 
         first.stop()
         with client_of(second) as client:
-            assert client.call("PUT", BUCKET).status == 200
+            client.make_bucket(BUCKET)
             for key, body in objects.items():
-                assert client.call("PUT", BUCKET, key, body=body).status == 200
+                client.put(BUCKET, key, body)
         first.start()
         third.kill()
         cluster.until(first.connections)
@@ -183,7 +177,7 @@ def test_a_cluster_with_a_node_down_is_backed_up_and_restored_onto_one_node(tmp_
         second.start()
         with client_of(second) as client:
             assert {key: client.call("GET", BUCKET, key).body for key in objects} == objects
-            assert client.call("PUT", BUCKET, "afterwards", body=bytes(5000)).status == 200
+            client.put(BUCKET, "afterwards", bytes(5000))
 
 
 def files_of(directory):

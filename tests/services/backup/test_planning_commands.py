@@ -18,12 +18,9 @@ PASSPHRASE = "tibo ramu kosa luni doga fimo lilo zuva"
 @pytest.fixture
 def host(tmp_path):
     (tmp_path / "host").mkdir()
-    host = Machine(tmp_path / "host")
-    try:
+    with Machine(tmp_path / "host") as host:
         host.set_up()
         yield host
-    finally:
-        host.kill()
 
 
 def s3_of(machine):

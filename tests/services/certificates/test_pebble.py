@@ -259,8 +259,7 @@ def test_two_nodes_serve_a_domain_that_leads_to_one(start, tmp_path, capsys, mon
     node.config.write_text(re.sub("rpc_secret.*", secret, node.config.read_text()))
     node.domain_ports = front.node.domain_ports
     back = Site(node, front.ca, capsys)
-    try:
-        node.start()
+    with node.running(lay_out=False, stop=False):
         back.run(f"node connect {front.run('node id -q')}")
         back.set_domain()
         for site in (back, front):
@@ -275,6 +274,4 @@ def test_two_nodes_serve_a_domain_that_leads_to_one(start, tmp_path, capsys, mon
         assert node.served_certificate(DOMAIN) == front.node.served_certificate(DOMAIN)
         report = node.admin("CheckDomain", {"domain": DOMAIN, "challenge": "dns-01"})
         assert [(f["code"], f["level"]) for f in report["findings"]] == [("other_node", "ok")]
-    finally:
-        node.kill()
     assert front.on_port_80("/.well-known/acme-challenge/unknown", DOMAIN)[0] == 404

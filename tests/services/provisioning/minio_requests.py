@@ -73,7 +73,7 @@ def client(endpoint, user, secret=None):
     )
 
 
-def fill(endpoint):
+def make_folders(endpoint):
     public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
     policy = {"Version": "2012-10-17", "Statement": [public | {"Resource": "arn:aws:s3:::site/*"}]}
     with client(endpoint, ROOT[0]) as root:

@@ -31,9 +31,7 @@ def test_a_node_applies_the_file_when_it_can_and_then_only_what_changed(tmp_path
             assert app.call("GET", "assets").status == 403
             return [app.call(*each).status for each in requests]
 
-    node.start()
-    try:
-        node.lay_out()
+    with node.running(stop=False):
         until(lambda: "file is applied" in node.log.read_text())
         assert outcomes() == [200, 403, 403]
         uploads = node.asked("GetBucketInfo?globalAlias=uploads")
@@ -58,8 +56,6 @@ def test_a_node_applies_the_file_when_it_can_and_then_only_what_changed(tmp_path
         assert "publicAccess" not in uploads and uploads["websiteCacheSeconds"] == 7
         assert "uplods does not exist" in node.log.read_text()
         assert "The key app is not in this file" in node.log.read_text()
-    finally:
-        node.kill()
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from tests.services.provisioning.minio_requests import (
     USERS,
     archive,
     client,
-    fill,
     iam_parts,
+    make_folders,
     statuses,
 )
 
@@ -32,7 +32,7 @@ def nodes(tmp_path_factory, monkeypatch):
             each.lay_out()
         both[0].asked("ImportKey", {"accessKeyId": ROOT[0], "secretAccessKey": ROOT[1]})
         both[0].asked(f"UpdateKey?id={ROOT[0]}", {"allow": {"createBucket": True}})
-        fill(both[0].endpoint)
+        make_folders(both[0].endpoint)
         yield both
     finally:
         for each in both:

@@ -64,14 +64,14 @@ async def keys(client, **options):
     return [each.key async for page in client.list_objects("bucket", **options) for each in page]
 
 
-async def fill(w, names="abcdefg"):
+async def put_names(w, names="abcdefg"):
     for name in names:
         await w.client.put("bucket", name, name.encode(), len(name.encode()), {})
     return sorted(names, key=str.encode)
 
 
 async def test_odd_keys_are_kept(w):
-    expected = await fill(w, ODD_KEYS)
+    expected = await put_names(w, ODD_KEYS)
     assert await keys(w.client) == expected
     assert await keys(w.client, prefix="a/") == ["a/./b", "a//b"]
     versions = [each.key async for page in w.client.list_versions("bucket") for each in page]
@@ -268,20 +268,20 @@ async def test_the_sealed_etag_of_a_directory_in_an_encrypting_minio(w):
 
 
 async def test_listing_falls_back_to_version_1(w):
-    expected = await fill(w)
+    expected = await put_names(w)
     w.proxy.inject(faults.s3_error(501, "NotImplemented"), target="list-type", times=ALWAYS)
     assert await keys(w.client) == expected
 
 
 async def test_listing_continues_without_a_token(w):
-    expected = await fill(w)
+    expected = await put_names(w)
     token = re.compile(rb"<NextContinuationToken>.*</NextContinuationToken>")
     w.proxy.inject(faults.rewrite(lambda r: r.set_body(token.sub(b"", r.body))), times=ALWAYS)
     assert await keys(w.client) == expected
 
 
 async def test_a_listing_that_loops_is_an_error(w):
-    await fill(w)
+    await put_names(w)
     first = await w.call("GET", "/bucket", "list-type=2&max-keys=3")
     w.proxy.inject(faults.respond(200, first.body), times=ALWAYS)
     with pytest.raises(errors.BadListing):

@@ -12,12 +12,9 @@ pytestmark = pytest.mark.tier("slow")
 @pytest.fixture
 def server(tmp_path):
     (tmp_path / "server").mkdir()
-    server = Machine(tmp_path / "server")
-    try:
+    with Machine(tmp_path / "server") as server:
         server.set_up()
         yield server
-    finally:
-        server.kill()
 
 
 def test_a_node_refuses_itself_and_keeps_its_backup_when_the_quota_is_reached(
