@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 
 import pytest
 from playwright.sync_api import expect
@@ -109,3 +110,21 @@ def test_the_owner_is_told_a_lifecycle_rule_and_a_friends_space(page, node, tmp_
         page.get_by_label("Your own password").fill(PASSWORD)
         press(page, "Make a code")
         expect(page.locator("dialog")).to_contain_text("should offer about 6.72 MB", **SLOW)
+
+
+def test_a_refusal_that_can_be_overridden_offers_that(page, watched, node, tmp_path):
+    watched[1].tolerated = ["400 (Bad Request)"]
+    folder, older = tmp_path / "rolled-back", tmp_path / "older"
+    node.cli("backup", "create", str(folder))
+    shutil.copytree(folder, older)
+    node.cli("backup", "create", str(folder))
+    shutil.rmtree(folder)
+    older.rename(folder)
+    page.goto(f"{node.url}/#/settings/backups")
+    add_folder(page, "Set up backups", folder)
+    expect(page.get_by_label("Use this destination anyway")).to_have_count(0)
+    schedule(page)
+    page.get_by_label("Use this destination anyway").check()
+    schedule(page)
+    expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+    node.asked("SetBackupSchedule", {"remove": True})

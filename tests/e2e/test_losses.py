@@ -83,7 +83,7 @@ def test_a_loss_is_accepted_in_a_shell(make_node) -> None:
     ("locale", "title", "affected", "accept"),
     [
         ("en-GB", "older metadata", "known to be affected", "loss accept --yes"),
-        ("fr-FR", "métadonnées plus anciennes", "fichier touché", "acceptez la perte"),
+        ("fr-FR", "métadonnées trop anciennes", "fichier touché", "acceptez la perte"),
     ],
 )
 def test_a_loss_is_accepted_in_the_console(browser, make_node, locale, title, affected, accept):

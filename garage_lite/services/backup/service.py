@@ -463,7 +463,8 @@ async def _checking(address: str) -> AsyncIterator[None]:
         raise InvalidArgument(f"{address} does not respond.") from error
     except BackupFailed as error:
         is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
-        raise InvalidArgument(error.message + _RIGHTS_ADVICE * is_denied) from error
+        message = error.message + _RIGHTS_ADVICE if is_denied else error.message
+        raise InvalidArgument(message) from error
 
 
 class PendingListings:
