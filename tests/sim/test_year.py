@@ -30,11 +30,11 @@ async def check_partial_restore(backup):
     sent = {key: data for key, data in state.items() if data and {*blocks_of(data)} <= arrived}
     assert sum(map(len, sent.values())) >= PACK_BYTES // 2
     assert not generation.is_complete and sent.keys() < state.keys()
-    machine, location = await checks.new_machine(backup)
-    await machine.restore(path=location, partial=True)
-    async with machine.running() as node:
-        for key, data in sent.items():
-            assert await get_or_none(node.node, await node.bucket(), key.encode()) == data, key
+    async with checks.new_machine(backup) as (machine, location):
+        await machine.restore(path=location, partial=True)
+        async with machine.running() as node:
+            for key, data in sent.items():
+                assert await get_or_none(node.node, await node.bucket(), key) == data, key
 
 
 async def first_backups(world, photos, days, space):

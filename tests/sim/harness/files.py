@@ -205,7 +205,7 @@ class SimFiles:
         self._base = None
 
     def discard(self) -> None:
-        """Free the disk of a killed process, whose tasks refer to it until the simulation ends."""
+        """Free a disk that is no longer used, but to which dead tasks or garbage still refer."""
         self.drop_journal()
         for inode in self.disk.inodes.values():
             inode.content, inode.durable, inode.pending = bytearray(), bytearray(), []

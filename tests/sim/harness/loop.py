@@ -276,6 +276,12 @@ class SimLoop(asyncio.BaseEventLoop):
         self._observe_at -= self._turns
         self._turns = 0
 
+    def forget_idle_executors(self) -> None:
+        """A long run makes thousands of executors, which the loop would otherwise keep."""
+        for executor, free_at in list(self._free_at.items()):
+            if free_at <= self._now and not self._jobs[executor]:
+                del self._free_at[executor], self._jobs[executor]
+
     def jump_if_quiet(self, seconds: float = JUMP_SECONDS) -> None:
         """Move the clock forward by `seconds`, unless something is due within QUIET_SECONDS."""
         near = self._now + QUIET_SECONDS

@@ -1,5 +1,6 @@
 """What must hold for a backup at the end of a month, with bounds that follow from its design."""
 
+import contextlib
 import datetime
 from collections import Counter
 
@@ -40,24 +41,29 @@ GAP_SECONDS = DAY + HOUR
 """The longest time between the starts of two daily runs, one of which a power cut may delay."""
 
 
+@contextlib.asynccontextmanager
 async def new_machine(backup):
-    """Return an empty machine, and the location with which it reads the backup."""
+    """Provide an empty machine, and the location with which it reads the backup."""
     if backup.is_local:
-        return backup.host.host.new_machine(), Location(FOLDER)
-    code = backup.home.friends.recovery_code(backup.host.name)
-    found = await recover(code, PASSPHRASE, SimEntropy())
-    assert found.earlier_ms is None
-    return SimHost(), Location(code.address, PASSPHRASE, connect=found.connect)
+        machine, location = backup.host.host.new_machine(), Location(FOLDER)
+    else:
+        code = backup.home.friends.recovery_code(backup.host.name)
+        found = await recover(code, PASSPHRASE, SimEntropy())
+        assert found.earlier_ms is None
+        machine, location = SimHost(), Location(code.address, PASSPHRASE, connect=found.connect)
+    yield machine, location
+    machine.files.discard()
 
 
 async def generations_of(backup):
-    return (await describe(*await new_machine(backup))).root.generations
+    async with new_machine(backup) as (machine, location):
+        return (await describe(machine, location)).root.generations
 
 
 async def check_restore(backup, made_ms):
-    machine, location = await new_machine(backup)
-    await machine.restore(path=location, at_ms=made_ms)
-    is_right = await machine.objects() in backup.model.at(made_ms)
+    async with new_machine(backup) as (machine, location):
+        await machine.restore(path=location, at_ms=made_ms)
+        is_right = await machine.objects() in backup.model.at(made_ms)
     assert is_right, f"the generation of {made_ms} in {backup} differs from the model"
 
 

@@ -216,7 +216,8 @@ class Friendship:
                 sizes = (await each.files()).values()
                 each.sizes.append((self.loop.time(), sum(sizes), len(sizes)))
                 each.failing_days += each.schedule.failure is not None
-            if self.day % 30 == 0:
+            if self.day % 5 == 0:  # A day leaves about 10 MB of cyclic garbage.
+                self.loop.forget_idle_executors()
                 gc.collect()
 
     async def live_for(self, days):
