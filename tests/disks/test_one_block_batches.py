@@ -9,10 +9,9 @@ import pytest
 from garage_lite.core.disk.lsm import loop_reads
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.health.disks import DiskState
-from garage_lite.core.store.objects.requests import PutRequest
 from tests.core.blocks_on_disk import named, noise
-from tests.core.store.world import Bytes
 from tests.disks.hung_node import faulty_host, hung_node
+from tests.objects import put
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, SimHost
 from tests.waiting import until_async
@@ -56,12 +55,12 @@ async def test_a_power_cut_at_any_point_leaves_acknowledged_objects_and_no_parti
     async with host.running() as running:
         bucket = await running.bucket()
 
-        async def put(key):
-            await running.node.objects.put(PutRequest(bucket, key.encode(), Bytes(OBJECTS[key])))
+        async def put_and_mark(key):
+            await put(running.node, bucket, key, OBJECTS[key])
             host.files.mark(key)
 
         host.files.mark("begun")
-        await asyncio.gather(*map(put, OBJECTS))
+        await asyncio.gather(*map(put_and_mark, OBJECTS))
         await running.put(last=b"inline")
         crashes = [each for each in host.files.crashes(0, 1) if "begun" in each.marks]
     counts = set()

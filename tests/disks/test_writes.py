@@ -18,8 +18,8 @@ from garage_lite.core.workers.block.convert import convert
 from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.blocks_on_disk import allow_freeing, named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
-from tests.core.store.world import Bytes
 from tests.disks.faulty_files import FaultyFiles
+from tests.objects import Bytes
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, SimHost
 from tests.sim.harness.files import SimFiles
@@ -65,7 +65,7 @@ def destined_for(store, name, count, size=5000):
     return [each for each in contents if primary[slice_of(named(each))] == id][:count]
 
 
-async def put(store, *contents):
+async def put_blocks(store, *contents):
     await asyncio.gather(*(put_batch(store, [(named(c), [c])], compress=False) for c in contents))
 
 
@@ -192,11 +192,11 @@ async def test_a_failed_write_goes_to_the_other_disk(packs, call, number, state)
     async with simulated_store(files, packs=packs) as store:
         *contents, later = destined_for(store, "a", 4)
         files.fail_if(failing((call,), number, "/a/"))
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         assert directory(store, "a").disk.state is state
         calls = []
         files.fail_if(lambda call, path: calls.append((call, path)))
-        await put(store, later)
+        await put_blocks(store, later)
         assert not [each for each in calls if each[0] in CHANGES and each[1].startswith("/a/")]
         after_a_power_cut = files.crash(None, 0.0)
     for path in after_a_power_cut.paths():
@@ -214,10 +214,10 @@ async def test_a_write_that_no_disk_takes_is_unavailable_until_one_recovers(pack
         faults = {"/a/": errno.EROFS, "/b/": errno.EIO}
         files.fail_if(lambda call, path: faults.get(path[:3], 0) * (call == "write"))
         with pytest.raises(DiskUnavailable, match=r"write \(in /a\); .*write \(in /b\)") as refused:
-            await put(store, noise(1))
+            await put_blocks(store, noise(1))
         assert as_s3_error(refused.value).status == 503
         del faults["/a/"]
-        await put(store, noise(1))
+        await put_blocks(store, noise(1))
         assert directory(store, "a").disk.state is DiskState.WORKING
         await assert_stored(store, [noise(1)])
 
@@ -247,7 +247,7 @@ async def test_a_failed_sync_of_blocks_that_are_no_longer_at_hand_is_not_acknowl
                 files.fail_if(fault)
                 with pytest.raises(DiskUnavailable, match="injected into sync"):
                     await write.sync()
-        await put(store, content)
+        await put_blocks(store, content)
         assert places(store, content, len(content)) == {"/b"}
 
 
@@ -256,9 +256,9 @@ async def test_a_folder_with_another_owner_stays_reported_until_it_is_given_back
     files = SimFiles()
     async with simulated_store(files) as store:
         disk, (first, second) = directory(store, "a").disk, destined_for(store, "a", 2)
-        await put(store, first)
+        await put_blocks(store, first)
         files.fail_if(failing(("open",), errno.EACCES, "/a/packs/"))
-        await put(store, second)
+        await put_blocks(store, second)
         await disk.examine()
         assert (disk.state, disk.health.evidence.reason) == (DiskState.FAILED, "injected into open")
         files.fail_if(None)
@@ -275,17 +275,17 @@ async def test_a_hung_disk_holds_up_only_its_own_writers(tmp_path, monkeypatch):
         others, disk = destined_for(store, "b", 3), directory(store, "a").disk
         try:
             hung.hang(cached_too=True)
-            waiting = asyncio.ensure_future(put(store, first))
+            waiting = asyncio.ensure_future(put_blocks(store, first))
             await until_async(lambda: hung.waiting)
-            await put(store, *others)
+            await put_blocks(store, *others)
             for thread in disk.operations:
                 disk.operations[thread] -= int(monitor.SLOW_SECONDS * 1e6)
-            await put(store, second)
+            await put_blocks(store, second)
             assert not waiting.done() and hung.waiting == 1
             for thread in disk.operations:
                 disk.operations[thread] -= int(monitor.STALL_SECONDS * 1e6)
             await waiting
-            await put(store, third)
+            await put_blocks(store, third)
         finally:
             files.recover()
         await until_async(lambda: disk.state is DiskState.WORKING)
@@ -301,10 +301,10 @@ async def test_a_hung_disk_holds_up_only_its_own_writers(tmp_path, monkeypatch):
 async def test_a_new_pack_is_tried_when_the_open_one_cannot_grow():
     files = SimFiles()
     async with simulated_store(files, names=("a",)) as store:
-        await put(store, noise(1))
+        await put_blocks(store, noise(1))
         (full,) = (path for path in files.paths() if path.endswith(".pack"))
         files.fail_if(failing(("write",), errno.ENOSPC, full))
-        await put(store, noise(2))
+        await put_blocks(store, noise(2))
         await assert_stored(store, [noise(1), noise(2)])
         assert directory(store, "a").disk.state is DiskState.WORKING
 
@@ -313,17 +313,17 @@ async def test_a_new_pack_is_tried_when_the_open_one_cannot_grow():
 async def test_refused_writes_are_reported_whatever_the_free_space_says():
     files = SimFiles()
     async with simulated_store(files, names=("a",)) as store:
-        await put(store, noise(0))
+        await put_blocks(store, noise(0))
         files.fail_if(failing(("write",), errno.ENOSPC, "/a/packs/"))
         for seed in range(1, 6):
             with pytest.raises(DiskFull):
-                await put(store, noise(seed))
+                await put_blocks(store, noise(seed))
         await store.disks.examine()
         assert directory(store, "a").disk.state is DiskState.FULL
         assert await store.space.refusal() == "disk full: /a has no room for more blocks"
         assert len(files.names("/a/packs")) == 2, "refused writes leave one empty pack at most"
         files.fail_if(None)
-        await put(store, noise(1))
+        await put_blocks(store, noise(1))
         assert await store.space.refusal() is None
 
 
@@ -338,10 +338,10 @@ async def test_a_disk_that_must_not_change_loses_nothing_to_deletes_or_upkeep(ev
     files = SimFiles()
     async with simulated_store(files, packs=False) as store:
         single, *contents = destined_for(store, "a", 7, 20_000)
-        await put(store, single)
+        await put_blocks(store, single)
     async with simulated_store(files, seed=1) as store:
         a = directory(store, "a")
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         _, copies = await store.single_files.next_leaf(a, 0)
         await store.compaction.retire(list(store.packs.appender.open_packs.values()))
         a.disk.note(event)
@@ -353,7 +353,7 @@ async def test_a_disk_that_must_not_change_loses_nothing_to_deletes_or_upkeep(ev
         await compact_once(store)
         with pytest.raises(DiskUnavailable):
             await convert(store, a, copies)
-        await put(store, noise(1000))
+        await put_blocks(store, noise(1000))
         assert not [each for each in calls if each[0] in CHANGES and each[1].startswith("/a/")]
         a.disk.note(DiskEvent.EMPTYING_STOPPED)
         await a.disk.examine()

@@ -35,7 +35,7 @@ A = noise(1)
 B = noise(2)
 
 
-async def put(blocks: PackedBlocks, content: bytes, compress: bool = True) -> BlockHash:
+async def put_in_pieces(blocks: PackedBlocks, content: bytes, compress: bool = True) -> BlockHash:
     block = named(content)
     parts = [content[at : at + 1000] for at in range(0, len(content), 1000)]
     await put_batch(blocks, [(block, parts)], compress=compress)
@@ -55,7 +55,7 @@ async def copies(blocks: PackedBlocks) -> list[BlockCopy]:
 async def test_a_block_is_read_back(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     for content in (A, TEXT, b"x"):
-        block = await put(blocks, content)
+        block = await put_in_pieces(blocks, content)
         assert blocks.has(block)
         assert await blocks.get(block) == content
     stored = files_of(tmp_path)
@@ -72,7 +72,7 @@ async def test_threads_of_its_own(tmp_path: Path) -> None:
         LocalFiles(), [DataDirectory(f"{tmp_path}/d")], MemoryState(), SeededEntropy()
     )
     contents = [noise(seed, 70_000) + TEXT for seed in range(24)]
-    names = await asyncio.gather(*(put(blocks, content) for content in contents))
+    names = await asyncio.gather(*(put_in_pieces(blocks, content) for content in contents))
     assert await asyncio.gather(*map(blocks.get, names)) == contents
     await asyncio.gather(*map(blocks.delete, names[:12]))
     assert [blocks.has(name) for name in names] == [False] * 12 + [True] * 12
@@ -81,10 +81,10 @@ async def test_threads_of_its_own(tmp_path: Path) -> None:
 
 async def test_compression_can_be_declined(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    await put(blocks, TEXT, compress=False)
+    await put_in_pieces(blocks, TEXT, compress=False)
     assert list(files_of(tmp_path)) == [named(TEXT).hex()]
     plain = await open_blocks(tmp_path / "plain", MemoryState(), level=None)
-    await put(plain, TEXT)
+    await put_in_pieces(plain, TEXT)
     assert list(files_of(tmp_path / "plain")) == [named(TEXT).hex()]
 
 
@@ -97,15 +97,15 @@ async def test_content_that_is_not_the_blocks_is_not_stored(tmp_path: Path) -> N
 
 async def test_a_second_put_leaves_one_file(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put(blocks, A)
-    await asyncio.gather(put(blocks, A), put(blocks, A))
+    block = await put_in_pieces(blocks, A)
+    await asyncio.gather(put_in_pieces(blocks, A), put_in_pieces(blocks, A))
     assert files_of(tmp_path) == {block.hex(): A}
 
 
 async def test_what_left_memory_is_read_from_the_disk(tmp_path: Path) -> None:
     files = LocalFiles()
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     files.uncache(str(find(tmp_path, block.hex())))
     assert await blocks.get(block) == A
     with pytest.raises(FileNotFoundError):
@@ -117,7 +117,7 @@ async def test_missing_and_deleted_blocks(tmp_path: Path) -> None:
     with pytest.raises(BlockMissing):
         await blocks.get(named(A))
     await blocks.delete(named(A))
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     await blocks.delete(block)
     assert not blocks.has(block) and not files_of(tmp_path)
     with pytest.raises(BlockMissing):
@@ -134,7 +134,7 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
         told.append(block)
 
     blocks.context.on_corrupt = tell
-    block = await put(blocks, content)
+    block = await put_in_pieces(blocks, content)
     (name,) = files_of(tmp_path)
     rotten = damage(find(tmp_path, name))
     with pytest.raises(BlockCorrupt):
@@ -143,16 +143,16 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
     assert files_of(tmp_path) == {name + ".corrupted": rotten}
     with pytest.raises(BlockMissing):
         await blocks.get(block)
-    await put(blocks, content)
+    await put_in_pieces(blocks, content)
     assert await blocks.get(block) == content
 
 
 async def test_a_put_over_a_rotten_file_replaces_it(tmp_path: Path) -> None:
     """A put is acknowledged only if the block is readable, not merely because its file exists."""
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     find(tmp_path, block.hex()).write_bytes(A[:-1])
-    await put(blocks, A)
+    await put_in_pieces(blocks, A)
     assert await blocks.get(block) == A
     assert files_of(tmp_path) == {block.hex(): A}
 
@@ -161,7 +161,7 @@ async def test_another_copy_is_read_where_one_is_rotten(tmp_path: Path) -> None:
     state = MemoryState()
     two = {"d": 1, "e": 1}
     blocks = await open_blocks(tmp_path, state, directories=two)
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     path = find(tmp_path, block.hex())
     twin = Path(str(path).replace("/d/", "/x/").replace("/e/", "/d/").replace("/x/", "/e/"))
     damage(twin, A)
@@ -174,10 +174,10 @@ async def test_another_copy_is_read_where_one_is_rotten(tmp_path: Path) -> None:
 
 async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path: Path) -> None:
     state = MemoryState()
-    block = await put(await open_blocks(tmp_path, state), A)
+    block = await put_in_pieces(await open_blocks(tmp_path, state), A)
     full = await open_blocks(tmp_path, state, reserve_bytes=1 << 62)
     with pytest.raises(DiskFull, match="disk full"):
-        await put(full, B)
+        await put_in_pieces(full, B)
     assert await full.get(block) == A
     await full.delete(block)
 
@@ -186,17 +186,17 @@ async def test_a_block_goes_elsewhere_while_its_home_is_full(tmp_path: Path) -> 
     blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
     home = blocks.context.io.directories[blocks.context.io.placement.primary[slice_of(named(A))]]
     home.reserve_bytes = 1 << 62
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     assert not find(tmp_path, block.hex()).is_relative_to(home.path)
     assert await blocks.get(block) == A
 
 
 async def test_a_disk_that_goes_is_not_taken_for_missing_blocks(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    await put(blocks, A)
+    await put_in_pieces(blocks, A)
     (tmp_path / "d").rename(tmp_path / "gone")
     (tmp_path / "d").mkdir()
-    for attempt in (blocks.get(named(A)), put(blocks, B), blocks.delete(named(A))):
+    for attempt in (blocks.get(named(A)), put_in_pieces(blocks, B), blocks.delete(named(A))):
         with pytest.raises(StorageFailed, match="mounted") as failed:
             await attempt
         assert not isinstance(failed.value, BlockMissing)
@@ -206,36 +206,36 @@ async def test_a_disk_that_goes_is_not_taken_for_missing_blocks(tmp_path: Path) 
 async def test_new_capacities_leave_old_blocks_readable(tmp_path: Path) -> None:
     state = MemoryState()
     blocks = await open_blocks(tmp_path, state)
-    names = [await put(blocks, noise(seed, 100)) for seed in range(40)]
+    names = [await put_in_pieces(blocks, noise(seed, 100)) for seed in range(40)]
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 3})
     for seed, block in enumerate(names):
         assert await blocks.get(block) == noise(seed, 100)
-        await put(blocks, noise(seed, 100))
+        await put_in_pieces(blocks, noise(seed, 100))
         await blocks.delete(block)
     assert not files_of(tmp_path)
 
 
 async def test_a_read_only_directory_is_read_and_emptied_by_nobody(tmp_path: Path) -> None:
     state = MemoryState()
-    block = await put(await open_blocks(tmp_path, state), A)
+    block = await put_in_pieces(await open_blocks(tmp_path, state), A)
     wanted = [DataDirectory(f"{tmp_path}/d", None, True), DataDirectory(f"{tmp_path}/e")]
     blocks = await open_on_trial(LocalFiles(), wanted, state, state.entropy)
     assert await blocks.get(block) == A
     await blocks.delete(block)
     assert blocks.has(block)
-    await put(blocks, B)
+    await put_in_pieces(blocks, B)
     assert find(tmp_path, named(B).hex()).is_relative_to(tmp_path / "e")
     find(tmp_path, block.hex()).write_bytes(b"rot")
     with pytest.raises(BlockCorrupt):
         await blocks.get(block)
-    await put(blocks, A)
+    await put_in_pieces(blocks, A)
     assert await blocks.get(block) == A
     await blocks.close()
 
 
 async def test_a_walk_meets_every_file_once(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
-    names = {await put(blocks, noise(seed, 50)) for seed in range(60)}
+    names = {await put_in_pieces(blocks, noise(seed, 50)) for seed in range(60)}
     (tmp_path / "d" / "ab").mkdir(exist_ok=True)
     (tmp_path / "d" / "ab" / "notes.txt").write_text("not ours")
     (tmp_path / "d" / "lost+found").mkdir()
@@ -245,7 +245,7 @@ async def test_a_walk_meets_every_file_once(tmp_path: Path) -> None:
 
 async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put(blocks, A)
+    block = await put_in_pieces(blocks, A)
     (copy,) = await copies(blocks)
     assert await blocks.check(copy) is FileCheckResult.GOOD
     path = find(tmp_path, block.hex())
@@ -273,7 +273,7 @@ async def test_a_cancelled_put_keeps_its_lock_until_it_ended(tmp_path: Path) -> 
         SeededEntropy(),
         BlockOptions(threads=1),
     )
-    task = asyncio.create_task(put(blocks, A))
+    task = asyncio.create_task(put_in_pieces(blocks, A))
     await asyncio.sleep(0)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):

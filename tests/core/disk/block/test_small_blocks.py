@@ -20,7 +20,7 @@ async def store(request, tmp_path):
         yield store
 
 
-async def fill(store, cache_bytes, contents):
+async def put_with_cache(store, cache_bytes, contents):
     store.context.small_cache = ByteCache(cache_bytes)
     await put_batch(store, [(named(one), [one]) for one in contents], compress=False)
 
@@ -33,14 +33,14 @@ async def is_cached(store, content):
 
 async def test_it_holds_what_was_used_last(store):
     a, b, c = contents = [noise(seed, 1000) for seed in range(3)]
-    await fill(store, 2000, contents)
+    await put_with_cache(store, 2000, contents)
     found = [await is_cached(store, one) for one in (a, b, a, c, a, b)]
     assert found == [False, False, True, False, True, False]
 
 
 async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
     content = noise(1, 1000)
-    await fill(store, 10_000, [content])
+    await put_with_cache(store, 10_000, [content])
     await asyncio.gather(*(store.get(named(content)) for _ in range(3)))
     assert store.context.small_cache.bytes == 1000
     await store.delete(named(content))
@@ -51,6 +51,6 @@ async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
 
 async def test_big_ones_are_left_to_the_system(store):
     small, big = noise(1, SMALL_BLOCK_BYTES_MAX), noise(2, SMALL_BLOCK_BYTES_MAX + 1)
-    await fill(store, 10 * SMALL_BLOCK_BYTES_MAX, [small, big])
+    await put_with_cache(store, 10 * SMALL_BLOCK_BYTES_MAX, [small, big])
     found = [await is_cached(store, one) for one in (small, big, small, big)]
     assert found == [False, False, True, False]

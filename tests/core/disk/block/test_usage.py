@@ -26,7 +26,7 @@ def block(number: int) -> BlockHash:
     return BlockHash(bytes([number % 2, number % 3, number]) + bytes(29))
 
 
-async def put(files: PackedBlocks, number: int) -> None:
+async def put_noise(files: PackedBlocks, number: int) -> None:
     await put_batch(files, [(block(number), [noise(number, 300 * number + 1)])], compress=False)
 
 
@@ -38,7 +38,7 @@ def on_disk(path: Path) -> int:
 async def test_the_count_is_exact_after_a_recount_under_writes_and_deletes(tmp_path: Path) -> None:
     state = MemoryState()
     files = await opened(tmp_path, state)
-    await asyncio.gather(*(put(files, number) for number in range(30)))
+    await asyncio.gather(*(put_noise(files, number) for number in range(30)))
     await files.space.set_limit(10**9)
 
     async def recount() -> None:
@@ -48,7 +48,7 @@ async def test_the_count_is_exact_after_a_recount_under_writes_and_deletes(tmp_p
     await asyncio.gather(
         recount(),
         *(files.delete(block(number)) for number in range(25)),
-        *(put(files, number) for number in range(30, 40)),
+        *(put_noise(files, number) for number in range(30, 40)),
     )
     assert files.space.used_bytes == on_disk(tmp_path) > 0
     await files.save_count()
@@ -65,7 +65,7 @@ async def test_leaves_are_removed_while_other_blocks_come_and_go(tmp_path: Path)
 
     async def come_and_go(number: int) -> None:
         for _ in range(4):
-            await put(files, number)
+            await put_noise(files, number)
             assert files.has(block(number))
             await files.delete(block(number))
 

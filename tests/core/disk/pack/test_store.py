@@ -20,7 +20,7 @@ from tests.core.pack_world import compact_once, maintain, packed_blocks
 FILES = LocalFiles()
 
 
-async def put(store, *contents):
+async def put_blocks(store, *contents):
     await asyncio.gather(
         *(put_batch(store, [(named(one), [one])], compress=True) for one in contents)
     )
@@ -88,9 +88,9 @@ async def test_writers_that_wait_together_share_one_pack_and_one_sync(tmp_path, 
 async def test_a_block_is_stored_once_and_compressed(tmp_path):
     text = b"the same line again\n" * 50_000
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, text)
+        await put_blocks(store, text)
         size = on_disk(tmp_path)
-        await put(store, text)
+        await put_blocks(store, text)
         assert on_disk(tmp_path) == size < len(text) // 10
         await assert_stored(store, [text])
         with pytest.raises(BlockCorrupt):
@@ -105,7 +105,7 @@ async def test_space_comes_back_after_deletes(tmp_path, holes, size, kept):
     contents = [noise(seed, size) for seed in range(80)]
     live = [one for number, one in enumerate(contents) if number % 4 < kept]
     async with packed_blocks(FILES, tmp_path, pack_bytes=30 * size) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         await asyncio.gather(*(store.delete(named(one)) for one in contents if one not in live))
         await maintain(store)
         assert on_disk(tmp_path) <= 1.25 * size * len(live)
@@ -118,7 +118,7 @@ async def test_space_comes_back_after_deletes(tmp_path, holes, size, kept):
 async def test_reads_and_deletes_go_on_during_compaction(tmp_path, holes):
     contents = [noise(seed, 5000) for seed in range(300)]
     async with packed_blocks(FILES, tmp_path, pack_bytes=300_000) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         await asyncio.gather(*(store.delete(named(one)) for one in contents[::3]))
 
         async def delete_and_read():
@@ -140,7 +140,7 @@ async def test_reads_and_deletes_go_on_during_compaction(tmp_path, holes):
 async def test_nothing_is_freed_while_the_directories_may_be_copied(tmp_path):
     contents = [noise(seed, 50_000) for seed in range(10)]
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
     async with packed_blocks(FILES, tmp_path) as store:
         store.compaction.is_held = lambda: True
         before = [path.read_bytes() for path in packs(tmp_path)]
@@ -156,7 +156,7 @@ async def test_nothing_is_freed_while_the_directories_may_be_copied(tmp_path):
 async def test_a_damaged_record_costs_only_its_block_and_is_kept_until_healed(tmp_path):
     bad, *others = contents = [noise(seed, 9000) for seed in range(20)]
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         flip(tmp_path, store.index.location(named(bad)), HEADER_BYTES + 100)
         with pytest.raises(BlockCorrupt):
             await store.get(named(bad))
@@ -166,14 +166,14 @@ async def test_a_damaged_record_costs_only_its_block_and_is_kept_until_healed(tm
         await maintain(store)
         (copy,) = await walk(store)
         assert await store.check(copy) is FileCheckResult.QUARANTINED
-        await put(store, bad)
+        await put_blocks(store, bad)
         await assert_stored(store, [bad])
 
 
 async def test_the_scrub_rewrites_a_record_whose_header_is_damaged(tmp_path):
     content = noise(1)
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, content)
+        await put_blocks(store, content)
         flip(tmp_path, store.index.location(named(content)), 30)
         assert [await store.check(copy) for copy in await walk(store)] == [FileCheckResult.GOOD]
     shutil.rmtree(tmp_path / "meta")
@@ -185,10 +185,10 @@ async def test_the_scrub_rewrites_a_record_whose_header_is_damaged(tmp_path):
 async def test_the_index_is_rebuilt_from_the_packs_alone(tmp_path):
     contents = [noise(seed, 20_000) for seed in range(12)]
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
         inner = packs(tmp_path)[0].read_bytes()
-        await put(store, inner)
-        await put(store, b"last" * 900)
+        await put_blocks(store, inner)
+        await put_blocks(store, b"last" * 900)
         await store.delete(named(contents[3]))
         flip(tmp_path, store.index.location(named(contents[5])), 25)
         flip(tmp_path, store.index.location(named(contents[7])), 1000)
@@ -210,7 +210,7 @@ async def test_the_index_is_rebuilt_from_the_packs_alone(tmp_path):
 async def test_an_older_snapshot_finds_the_blocks_that_were_moved_since(tmp_path):
     contents = [noise(seed, 5000) for seed in range(40)]
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
     shutil.copytree(tmp_path / "meta", tmp_path / "snapshot")
     (old,) = packs(tmp_path)
     async with packed_blocks(FILES, tmp_path) as store:
@@ -231,12 +231,12 @@ async def test_single_files_are_read_and_converted(tmp_path):
     contents = [noise(seed) for seed in range(10)] + [b"text" * 5000]
     marker = tmp_path / "data/garage-lite-marker"
     async with packed_blocks(FILES, tmp_path, packs=False) as store:
-        await put(store, *contents)
+        await put_blocks(store, *contents)
     assert "format 1" in marker.read_text() and not packs(tmp_path)
     async with packed_blocks(FILES, tmp_path) as store:
         assert "format 2" in marker.read_text()
         await assert_stored(store, contents)
-        await put(store, *contents[:3])
+        await put_blocks(store, *contents[:3])
         await assert_stored(store, contents)
         assert (packed := store.index.location(named(contents[0])))
         files = [copy for copy in await walk(store) if copy.location is None]
@@ -251,11 +251,11 @@ async def test_the_storage_limit_counts_packs(tmp_path, holes):
     slack = 4 * 4096  # ext4 allocates blocks for a file's extents whenever it writes the file back
     contents = [noise(seed, 100_000) for seed in range(20)]
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, *contents[:10])
+        await put_blocks(store, *contents[:10])
         await store.space.set_limit(10**12)
         async for _ in store.recount():
             pass
-        await put(store, *contents[10:])
+        await put_blocks(store, *contents[10:])
         assert 2_000_000 < store.space.used_bytes == pytest.approx(on_disk(tmp_path), abs=slack)
         await asyncio.gather(*(store.delete(named(one)) for one in contents[5:]))
         await maintain(store)
