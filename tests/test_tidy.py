@@ -438,6 +438,7 @@ class Summary(NamedTuple):
     lacks_docstring: bool
     imports: tuple[str, ...]
     function_lines: list[tuple[str, int]]
+    top_level_functions: set[str]
     polling_lines: list[int]
     skips: bool
 
@@ -451,6 +452,7 @@ def summarize(path: Path, tree: ast.Module, is_product: bool) -> Summary:
         not ast.get_docstring(tree) and (is_product or bool(tree.body)),
         imports_among(statements),
         [(f.name, f.end_lineno - f.lineno + 1) for f in statements if isinstance(f, FUNCTIONS)],
+        {node.name for node in tree.body if isinstance(node, FUNCTIONS)},
         [node.lineno for node in statements if is_polling_loop(node)],
         any(map(is_skip, found)),
     )
@@ -487,6 +489,33 @@ def test_no_test_file_is_imported() -> None:
         if re.fullmatch(r"tests\.(\w+\.)*test_\w+", name)
     ]
     assert not bad
+
+
+SHARED_NAMES = {"node", "bucket", "make_bucket", "put", "get", "fill"}
+SHARED_NAMES |= {"upload", "begin_upload", "put_part"}
+MAY_DEFINE_SHARED_NAMES = {
+    "tests/objects.py": {"put", "get", "begin_upload", "put_part"},
+    "tests/sim/cases/scripted.py": {"put", "get"},
+    "tests/web/s3/handlers/multipart.py": {"put_part"},
+    "tests/cli/conftest.py": {"node"},
+    "tests/clients/conftest.py": {"bucket"},
+    "tests/e2e/conftest.py": {"node"},
+    "tests/core/layout/build.py": {"node"},
+    # Hypothesis draws its examples from the source text of the tests that call these two.
+    "tests/core/table/sample_versions.py": {"put"},
+    "tests/core/table/test_version_history.py": {"put"},
+}
+
+
+def test_tests_have_no_copies_of_the_shared_helpers() -> None:
+    """Use those that testing.md describes. Name a function that does something else after that."""
+    found = {
+        file.path: names
+        for file in summaries("tests")
+        if not file.path.startswith("tests/release/")
+        if (names := file.top_level_functions & SHARED_NAMES)
+    }
+    assert found == MAY_DEFINE_SHARED_NAMES
 
 
 def test_cluster_tests_read_blocks_only_at_rest() -> None:
