@@ -9,6 +9,7 @@ from garage_lite.core.health import backups
 from garage_lite.core.health.backups import PassphraseRequired, ScheduleOptions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import code_of
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.retention import Retention
 from tests.objects import Bytes
@@ -106,8 +107,10 @@ async def test_a_destination_that_was_rolled_back_or_emptied_fails_until_it_is_f
             box.stored = dict(stored)
             await run_all(service)
             assert cause in service.record.find(FRIEND).failure.message and box.stored == stored
-            with pytest.raises(InvalidArgument, match="--force"):
+            assert code_of(service.record.find(FRIEND).failure.message) == "backup.needs_force"
+            with pytest.raises(InvalidArgument, match="--force") as refused:
                 await service.set_schedule(FRIEND)
+            assert code_of(refused.value.message) == "backup.needs_force"
             await service.set_schedule(FRIEND, force=True)
             await run_all(service)
             assert service.record.find(FRIEND).failure is None
