@@ -16,7 +16,7 @@ METHODS = (
     "|includes|replace(?:All)?|search|(?:full)?match|sub"
 )
 SEARCHES = (
-    re.compile(rf"(?:[=!]= |\.(?:{METHODS})\()[\s(]*{OPERAND}"),
+    re.compile(rf"(?:[=!]= (?:\(\w+, )?|\.(?:{METHODS})\()[\s(]*{OPERAND}"),
     re.compile(rf" in (?:[\w.()]+ for \w+ in \(?|\(){OPERAND}"),
     re.compile(rf"(?<=[ (]){OPERAND}(?: (?:not )?in | [=!]=|\.(?:search|match|test)\()"),
 )

@@ -9,7 +9,7 @@ from collections.abc import Container
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, Context, UnknownFields
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.file_systems import Risk
@@ -43,9 +43,7 @@ async def with_details(api: Api, operation: Operation[ProblemParameters, Respons
     """List the problems or the events, also those of kinds that released commands do not get."""
     try:
         return await api.call(operation({"details": True}))
-    except CommandFailed as error:
-        if "unknown fields: details" not in str(error):  # the refusal of 0.3.0 and older
-            raise
+    except UnknownFields:  # the refusal of 0.3.0 and older
         return await api.call(operation({}))
 
 

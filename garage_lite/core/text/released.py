@@ -14,6 +14,7 @@ from garage_lite.core.text.coded import code_of, restored, with_code
 _BEGINNINGS: Final = {
     "backup.incomplete": "The backup is incomplete.",
     "backup.older_damage": "The generation from",
+    "import.same_content": "The same content was already here,",
     "recovery.from_backup": "backup: ",
     "recovery.missed_collection": "it was offline for too long",
     "recovery.out_of_date": "its metadata is new or out of date",

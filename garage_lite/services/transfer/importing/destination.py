@@ -29,6 +29,7 @@ from garage_lite.core.table.version_history import (
     newest_live_version,
     version_row_keys,
 )
+from garage_lite.core.text.coded import with_code
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
@@ -61,7 +62,9 @@ from garage_lite.services.transfer.importing.writer import (
 
 T = TypeVar("T")
 
-SAME_CONTENT: Final = "The same content was already here, and keeps its own time and metadata."
+SAME_CONTENT: Final = with_code(
+    "The same content was already here, and keeps its own time and metadata.", "import.same_content"
+)
 _CONFLICT: Final = (
     "A different object was written here or came from another source. It was kept. To replace it,"
     " import again with --overwrite."

@@ -23,7 +23,9 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import code_of
 from garage_lite.core.text.plurals import format_count
+from garage_lite.core.text.released import received
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.client import errors as remote
 from garage_lite.services.transfer.client.backoff import Backoff, may_pass
@@ -292,7 +294,9 @@ class ImportJob:
         for _ in range(_PASSES_MAX):
             # Every pass finds these objects again.
             report.notes = [
-                n for n in report.notes if (n.bucket, n.message) != (name, SAME_CONTENT)
+                n
+                for n in report.notes
+                if n.bucket != name or code_of(received(n.message)) != SAME_CONTENT.code
             ]
             if not await copy_bucket(source, destination, report, name, RunOptions()):
                 return
