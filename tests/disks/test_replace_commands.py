@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -11,9 +12,11 @@ import sys
 
 import pytest
 
+from tests.appliance.failing_box import Box
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import ConsoleAppliance
+from tests.release.released_code import shared_tree
 from tests.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
@@ -106,3 +109,30 @@ def test_an_appliance_without_systemd_adds_replaces_and_removes(tmp_path) -> Non
         assert "Nothing is wrong" in run(box, "troubles")[1]
     finally:
         box.kill()
+
+
+BEGIN_WITH_RELEASE = """
+import asyncio, sys
+from unittest.mock import AsyncMock
+from garage_lite.appliance.disk_job import DiskJobRunner, DiskStep, Host, SettingsFile
+
+async def begin(config, new, step):
+    jobs = DiskJobRunner(Host(), SettingsFile(Host().files, config, bool), AsyncMock())
+    job = await jobs.request(await jobs.plan("", new))
+    if step != "requested":
+        await jobs._prepare(job)
+        await jobs._advance(job, DiskStep(step))
+
+asyncio.run(begin(*sys.argv[1:]))
+"""
+
+
+@pytest.mark.parametrize("step", ["requested", "prepare", "empty"])
+async def test_a_job_that_version_0_3_0_began_is_finished(tmp_path, step, tmp_path_factory) -> None:
+    box, tree = Box(tmp_path), shared_tree("b6d50217", tmp_path_factory)
+    command = [sys.executable, "-c", BEGIN_WITH_RELEASE, box.config, box.new, step]
+    await asyncio.to_thread(subprocess.run, command, cwd=tree, check=True)
+    await box.jobs.load()
+    job = await box.run()
+    assert job.state == "finished" and box.paths() == (f"{box.new}/meta", [f"{box.new}/data"])
+    assert (box.new / "meta/https/settings.json").read_text() == "{}"
