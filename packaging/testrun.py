@@ -148,6 +148,9 @@ TIMES: Final = ROOT / "build" / "test-times"
 LONG_RUNS: Final = ("beside-build", "foreground", "background")
 """The pytest runs of the long tier, in the order in which it waits for them."""
 
+WORKERS: Final = ("-n3",) if os.cpu_count() == 2 else ()
+"""Tests wait for a quarter of their time, which a third worker fills on two cores."""
+
 _stage_lines: list[str] = []
 
 
@@ -222,7 +225,7 @@ def _stage(name: str) -> Iterator[None]:
 
 def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
     """Exits if a check of the source fails, and otherwise returns pytest's status."""
-    with _running([str(VENV / "bin" / "mypy")]) as finish:
+    with _running([str(VENV / "bin" / "mypy")]) as finish, _compiling_tests(pytest_arguments):
         _install(named_tiers(pytest_arguments) or [tiers.STANDARD])
         with _stage("format and lint"):
             environment.run([VENV / "bin" / "ruff", "format", "--check", "."])
@@ -233,9 +236,18 @@ def _run_standard_tier(pytest_arguments: Sequence[str]) -> int:
             environment.say(output.rstrip())
     if status:
         raise SystemExit(f"failed with status {status}: mypy")
-    # Tests wait for a quarter of their time, which a third worker fills on two cores.
-    workers = ["-n3"] if os.cpu_count() == 2 else []
-    return _start(_pytest(*pytest_arguments or [*workers, _times_option(tiers.STANDARD)])).wait()
+    return _start(_pytest(*pytest_arguments or [*WORKERS, _times_option(tiers.STANDARD)])).wait()
+
+
+@contextlib.contextmanager
+def _compiling_tests(pytest_arguments: Sequence[str]) -> Iterator[None]:
+    """In a new checkout, have pytest compile the tests once, and not in each of its workers."""
+    if pytest_arguments or any(ROOT.glob("tests/__pycache__/*-pytest-*.pyc")):
+        yield
+        return
+    with _running([str(VENV / "bin" / "pytest"), "--collect-only", "-qq"]) as finish:
+        yield
+        finish()  # The run itself reports a test that can't be collected.
 
 
 @_stage("programs for the tests")
@@ -295,7 +307,7 @@ def long_tier_commands(
     if "packages" in others and "cluster" in others:
         others.remove("cluster")
         commands["beside-build"] = command("beside-build", ["cluster"], *by_file)
-    return {**commands, "foreground": command("foreground", others, *by_file)}
+    return {**commands, "foreground": command("foreground", others, *WORKERS, *by_file)}
 
 
 def _run_long_tier(

@@ -154,6 +154,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if config.getoption("tier") or selected == [tiers.STANDARD]:
         items[:] = [item for name in selected for item in by_tier.pop(name)]
         config.hook.pytest_deselected(items=[item for rest in by_tier.values() for item in rest])
+    # These share what they parse. Idle workers take over tests from the end of the list.
+    items.sort(key=lambda item: item.path.name != "test_tidy.py")
     if seconds := config.getoption("force_timeout"):
         for item in items:
             item.add_marker(pytest.mark.timeout(seconds), append=False)

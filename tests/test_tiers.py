@@ -12,6 +12,7 @@ import pytest
 import bootstrap
 import testrun
 from tests import tiers
+from tests.release.archives import RELEASES
 
 ROOT = Path(__file__).parent.parent
 PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
@@ -189,7 +190,13 @@ def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
     assert tiers.selection_of("tests/release/test_stored_data.py::test_any[ee5fa55e]")
     upgrade = "tests/release/test_rolling_upgrade.py::test_any"
     assert tiers.selection_of(f"{upgrade}[b6d50217]")
+    assert tiers.selection_of(f"{upgrade}[1225d80]")
     assert not tiers.selection_of(f"{upgrade}[ee5fa55e]")
+    for test in (
+        "test_stored_data.py::test_single_node_reads_everything_back",
+        "test_stored_features.py::test_the_released_backup_is_verified_restored_and_updated",
+    ):
+        assert all(tiers.selection_of(f"tests/release/{test}[{each}]") for each in RELEASES)
 
 
 @pytest.mark.tier("medium")

@@ -9,7 +9,7 @@ of a second, or whose cases take two seconds together, belongs in "medium". One 
 a few seconds, or needs a program that the standard tier does not install (see `REQUIREMENTS` in
 packaging/testrun.py), belongs in another part.
 
-CI must take at most 30 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
+CI must take at most 25 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
@@ -279,14 +279,18 @@ SELECTION: Final = (
 )
 """What CI runs of the other parts: folders, files, test functions, or single cases."""
 
+_BETWEEN: Final = r".*\[.*(ee5fa55e|cd694862).*"
+"""The cases for the releases between the first and the last."""
+
 LEFT_OUT: Final = (
-    r"tests/release/test_(rolling_upgrade|update_trial)\.py::.*\[ee5fa55e\]",
-    r"tests/release/test_recovery_guide\.py::.*\[(ee5fa55e|cd694862)\]",
+    rf"tests/release/test_(rolling_upgrade|update_trial|recovery_guide|downgrade)\.py::{_BETWEEN}",
+    rf"tests/release/test_stored_(data|features)\.py::test_(a_)?cluster_{_BETWEEN}",
+    rf"tests/release/test_stored_backups\.py::test_(friends_are_updated|a_loss){_BETWEEN}",
+    rf"tests/services/backup/test_released_data\.py::{_BETWEEN}",
     r"tests/release/test_stored_absence\.py::.*(before_the_others.*|-False\])",
-    r"tests/release/test_stored_data\.py::test_cluster_node_is_restored.*\[ee5fa55e-.*\]",
 )
 """Patterns of the cases in SELECTION that CI has no time for. It runs the same tests with the first
-and the last release, and reads the stored data of every release."""
+and the last release, and reads a single node's data and the backups of every release."""
 
 LONG_PARTS: Final = tuple(name for name in RULES if name not in (STANDARD, SMALL_BOARD))
 
