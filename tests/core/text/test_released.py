@@ -17,6 +17,7 @@ from garage_lite.core.wire.mux import CHUNK_BYTES_MAX, pack_error, pack_payload,
         ("Connect and mount it, or pass --force to start a new backup.", "backup.needs_force"),
         ("storage limit reached: node a may store at most 1 GB. Wait.", STORAGE_LIMIT_REACHED),
         ("the request has unknown fields: poll", "request.unknown_fields"),
+        ("The same content was already here, and keeps its own time.", "import.same_content"),
         ("The node is shutting down.", None),
     ],
 )
