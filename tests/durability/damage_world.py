@@ -139,7 +139,7 @@ class Machine(SimNode):
 
     async def troubles(self) -> set[str]:
         """Return the kinds of problems and notices, and the actions that `troubles` advises."""
-        found = await self.run(lambda _: list_problems.run(self.admin, None))
+        found = await self.run(lambda _: list_problems.run(self.admin, {}))
         kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
         return kinds | {action["name"] for each in found["troubles"] for action in each["actions"]}
 
