@@ -41,6 +41,7 @@ from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import STALL_SECONDS, UNAVAILABLE
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ports import Files
+from garage_lite.core.records import unpack
 from garage_lite.core.tasks import in_background, wait_for_event
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import JobState
@@ -349,7 +350,7 @@ class DiskJobRunner:
         elif "plan" not in asked:
             await self.cancel()
         elif self.job is None or self.job.id != asked["id"]:
-            plan = DiskPlan(**asked["plan"])
+            plan = unpack(DiskPlan, asked["plan"])
             try:
                 accepts_loss = asked.get("accepts_loss", False)
                 await self._begin(plan, asked["is_gone"], accepts_loss, asked["id"])

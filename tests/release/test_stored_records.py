@@ -22,10 +22,10 @@ NOT_RELEASED = set()
 """The names in RECORDS that this release does not have."""
 OWN_FORMATS = {
     "appliance/card_copy.py": "a copy of other files, which is made anew and read leniently",
+    "appliance/disk_job.py": "the note of a loss, which is a plain map",
     "appliance/main.py": "garage.toml",
     "appliance/old_disk.py": "garage.toml",
-    "cli/remote/disk_appliance.py": "a request to the running appliance",
-    "cli/remote/disk_checks.py": "a plain map",
+    "cli/remote/disk_appliance.py": "a plain map around the packed plan",
     "services/alerts/state_files.py": "plain maps, and the events of core/health/events.py",
     "services/backup/restore/run.py": "a path",
     "services/backup/sources/mounts.py": "a plain map",

@@ -11,7 +11,6 @@ import json
 import os
 import shlex
 from contextlib import suppress
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.appliance.disk_job import JOB_NAME, REQUEST_NAME, last_report
@@ -22,6 +21,7 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import is_locked
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.records import pack
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.backup.host import Host, is_within
 from garage_lite.web.admin.api import NodeCall, Response, ops
@@ -67,7 +67,7 @@ def request(context: Context, source: str, new: DiskJob) -> int:
     """Have the appliance run a job that has been checked."""
     id = Host().entropy.token(8).hex()
     consent = {"is_gone": new.is_gone, "accepts_loss": new.accepts_loss}
-    _send(source, {"plan": asdict(new.plan), "id": id, **consent})
+    _send(source, {"plan": pack(new.plan), "id": id, **consent})
     if (job := load_job(source)) is None or job.id != id:
         raise CommandFailed("The appliance has not accepted the job. Its log says why.")
     if context.values["no_wait"] and job.is_running:
