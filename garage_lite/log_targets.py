@@ -14,6 +14,7 @@ RELEASED: Final = {
     "appliance.mdns": "surroundings",
     "appliance.role": "appliance",
     "appliance.setup_notice": "announcement",
+    "cli.local.backup": "cli.local.backup_verification",
     "cli.local.volume": "server",
     "cli.shell.container": "server",
     "core.cluster.block.fetcher": "core.cluster.block_fetching core.cluster.block_costs",
@@ -88,6 +89,9 @@ RELEASED: Final = {
     "server.otlp": "tracing",
     "services.alerts.dispatcher": "web.watch.watcher services.alerts.monitor",
     "services.alerts.monitor": "web.watch.watcher",
+    "services.auto_update.service": (
+        "services.auto_update.service services.auto_update.checker services.auto_update.failures"
+    ),
     "services.auto_update.updater": "web.console.state.update_methods",
     "services.backup.api.file_operations": "services.backup.file_operations",
     "services.backup.check.repair": "services.backup.repair",

@@ -15,7 +15,6 @@ uses `join` and `restore`.
     disk_checks       what is checked before it begins
     metadata_copy     copies the metadata to another disk, also from a failing one
     remounts          has a file system that failed checked and mounted again
-    check_limit       how often that is done
     config_edit       changes one setting in the text of garage.toml
     mdns              advertises the node and finds its peers on the local network
     join              joins a cluster with an invitation

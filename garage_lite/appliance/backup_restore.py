@@ -3,7 +3,12 @@
 The restore writes the node's configuration to RESTORED_NAME, which no node reads. Once the data is
 whole, `commit` adopts the old password, finishes the wizard, and renames that file to garage.toml.
 The appliance also calls `commit` when it starts. After a power cut at any moment, the restore has
-therefore either finished, or it continues by itself; see `restore_plan.py`.
+therefore either finished, or it continues by itself.
+
+A plan has what the restore needs for that, which includes the backup's secrets. It lies in the
+metadata directory that is being restored, which is about to hold the same secrets, and it is
+removed when the restore ends in any way. A disk without the plan, or with that of another backup,
+is never written to unasked. The functions for the plan block.
 """
 
 from __future__ import annotations
@@ -19,16 +24,16 @@ from typing import Final
 
 from garage_lite.appliance.backup_search import BackupSearch
 from garage_lite.appliance.data_locations import METADATA
-from garage_lite.appliance.restore_plan import load_plan, remove_plan, save_plan
 from garage_lite.config.paths import typed_path
 from garage_lite.config.schema import parse_config
 from garage_lite.console_files import ACCOUNT_NAME
-from garage_lite.core.disk.fs.atomic import read_whole
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
-from garage_lite.core.records import loads, unpack
+from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads, pack, unpack
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import RESTORE_MARKER
@@ -56,6 +61,7 @@ RESTORED_NAME: Final = f"{CONFIG_NAME}.restored"
 START_SECONDS: Final = 120
 """After a reboot, the disks, the network and the clock may need this long."""
 RETRY_SECONDS: Final = 5
+PLAN_NAME: Final = "restore-plan.json"
 
 
 def _now_s() -> float:
@@ -287,3 +293,25 @@ class BackupRestore:
             self._files.remove(account)
         self._files.rename(self._restored, f"{self._directory}/{CONFIG_NAME}")
         self._files.sync_directory(self._directory)
+
+
+def save_plan(files: Files, plan: RestorePlan) -> None:
+    """Raises OSError."""
+    replace_whole(files, f"{plan.into}/{METADATA}", PLAN_NAME, dumps(pack(plan)))
+
+
+def load_plan(files: Files, into: str, backup: FoundBackup) -> RestorePlan | None:
+    """Return None unless `into` has a readable plan for this backup."""
+    try:
+        content = read_whole(files, f"{into}/{METADATA}/{PLAN_NAME}", MIB)
+        plan = unpack(RestorePlan, loads(content or b""))
+    except (OSError, ValueError):
+        return None
+    return plan if (plan.backup, plan.into) == (backup, into) else None
+
+
+def remove_plan(files: Files, metadata_dir: str) -> None:
+    """Raises OSError."""
+    if files.exists(path := f"{metadata_dir}/{PLAN_NAME}"):
+        files.remove(path)
+        files.sync_directory(metadata_dir)

@@ -1,6 +1,6 @@
 """Has a file system that failed checked and mounted again, once its disk answers again.
 
-    <directory>/file-system-checks.json    the recent checks of each mount (check_limit.py)
+    <directory>/file-system-checks.json    the recent checks of each mount
 
 After a burst of I/O errors, ext4 takes no writes until it has been unmounted. That needs all files
 to be closed. If the node has any open there, the process restarts, and unmounts before it starts
@@ -15,16 +15,16 @@ import logging
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
+from enum import Enum
 from typing import Any, Final, Protocol
 
-from garage_lite.appliance.check_limit import CHECKS_MAX, CheckHistory, Stage
 from garage_lite.core.disk.fs.mounts import file_system_of, mounts
 from garage_lite.core.disk.monitor import DISK_ERRNOS, Disk
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskState
 from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
-from garage_lite.core.records import pack, unpack
+from garage_lite.core.records import pack, stored, unpack
 from garage_lite.core.tasks import TaskSet
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
@@ -50,6 +50,49 @@ _OUTCOMES: Final = {
 DISK_REMOUNTED: Final = ConditionKind("disk_remounted", is_momentary=True)
 DISK_CHECK_FAILED: Final = ConditionKind("disk_check_failed", is_momentary=True)
 DISK_GIVEN_UP: Final = ConditionKind("disk_given_up", is_momentary=True)
+CHECKS_MAX: Final = 3
+PERIOD_SECONDS: Final = 7 * 86_400
+
+
+class Stage(Enum):
+    """How far the last check has got. The values are stored."""
+
+    DONE = "done"
+    REQUESTED = "requested"
+    """The process restarts to close the node's files, and the next one makes the check."""
+    CHECKING = "checking"
+    UNMOUNTED = "unmounted"
+    """The check did not end, and may have left the file system unmounted."""
+
+
+@stored("ages_s stage is_given_up has_metadata has_unrecorded_errors", as_array=True)
+@dataclass(frozen=True, slots=True)
+class CheckHistory:
+    """The recent checks of one file system.
+
+    It decides whether that file system is checked again, and does no I/O. The limit counts the time
+    for which the box has run with the file system working. A wrong clock or a reboot therefore
+    grants no further check, and neither does waiting with a broken disk.
+    """
+
+    ages_s: tuple[float, ...] = ()
+    stage: Stage = Stage.DONE
+    is_given_up: bool = False
+    """Whether the owner has been told that the box leaves the disk alone."""
+    has_metadata: bool = False
+    has_unrecorded_errors: bool = False
+    """Whether the node has yet to store that the disk is failing."""
+
+    @property
+    def may_check(self) -> bool:
+        return not self.is_given_up and len(self.ages_s) < CHECKS_MAX
+
+    def with_check(self, *, has_metadata: bool) -> CheckHistory:
+        return CheckHistory((*self.ages_s, 0), Stage.REQUESTED, False, has_metadata, True)
+
+    def after_working(self, seconds: float) -> CheckHistory:
+        ages_s = tuple(age + seconds for age in self.ages_s if age + seconds < PERIOD_SECONDS)
+        return replace(self, ages_s=ages_s, is_given_up=self.is_given_up and bool(ages_s))
 
 
 class Box(Protocol):

@@ -5,11 +5,8 @@ listeners         opens and drains the admin, console, S3, website and K2V liste
 https             opens ports 443 and 80 for a node that has a domain
 host_names        gives the store and the other nodes this node's host names
 admin_context     builds the context of the admin operations
-alerts            connects the health check and its alerts to the node
-transfers         connects imports and mirrors to the node
-folder_jobs       connects the jobs on folders to the node
+services          connects alerts, transfers, folder jobs, friends and dynamic DNS to the node
 auto_update       connects the updates to the console and the node
-dynamic_dns       connects the dynamic DNS service to the node
 node_admins       asks the nodes whether their own administrator can log in
 mirror_doubt      tells the mirrors whether the cluster may have lost objects
 default_bucket    creates the default access key and bucket

@@ -30,15 +30,19 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
-from garage_lite.server.alerts import add_alerts, monitoring
 from garage_lite.server.auto_update import add_auto_update
-from garage_lite.server.dynamic_dns import add_dynamic_dns
-from garage_lite.server.folder_jobs import add_folder_jobs
-from garage_lite.server.friends import add_friends
 from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
+from garage_lite.server.services import (
+    add_alerts,
+    add_dynamic_dns,
+    add_folder_jobs,
+    add_friends,
+    add_imports,
+    lazy_mirrors,
+    monitoring,
+)
 from garage_lite.server.smart import watch_smart
-from garage_lite.server.transfers import add_imports, lazy_mirrors
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup.api.file_operations import continue_restores

@@ -7,8 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from garage_lite.appliance.check_limit import PERIOD_SECONDS, CheckHistory
-from garage_lite.appliance.remounts import HISTORY_NAME, SETTLE_SECONDS, Remounts
+from garage_lite.appliance.remounts import (
+    HISTORY_NAME,
+    PERIOD_SECONDS,
+    SETTLE_SECONDS,
+    CheckHistory,
+    Remounts,
+)
 from garage_lite.core.disk.fs.files import JournalFile
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState

@@ -19,7 +19,7 @@ from garage_lite.services.dynamic_dns.protocols import PublicAddresses
 from garage_lite.services.dynamic_dns.settings import DnsSettings
 from garage_lite.services.transfer.client import errors
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
-from garage_lite.web.console.wizard.smoke_test import run_smoke_test
+from garage_lite.web.console.wizard.connect import run_smoke_test
 from garage_lite.web.server_messages import translate_message
 from tests.outgoing.servers import CALLERS, NAME, configure, http_server, outcome, proxy_server
 

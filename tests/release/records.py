@@ -9,8 +9,8 @@ from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
 
 import msgpack
 
-from garage_lite.appliance.check_limit import CheckHistory
 from garage_lite.appliance.offline_jobs import OfflineRequest
+from garage_lite.appliance.remounts import CheckHistory
 from garage_lite.core.block.scrub import ScrubGaps, ScrubState
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule, GoodBackup
 from garage_lite.core.model.notifications.events import Event, Queues
@@ -26,11 +26,11 @@ from garage_lite.core.workers.lifecycle import LifecycleRun
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.webhook import Mail, Webhook
-from garage_lite.services.auto_update.failures import Failures
+from garage_lite.services.auto_update.service import Failures
 from garage_lite.services.backup import secret_file
 from garage_lite.services.backup.check.verdicts import Damage
 from garage_lite.services.backup.files.restore import FileRequest, Position
-from garage_lite.services.certificates.drift import DomainHistory
+from garage_lite.services.certificates.monitor import DomainHistory
 from garage_lite.services.certificates.schedule import CertificateRecord
 from garage_lite.services.certificates.settings import HttpsSettings
 from garage_lite.services.dynamic_dns.record import DnsRecord

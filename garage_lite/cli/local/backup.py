@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import shlex
 import sys
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.cli.local.backup_location import (
     absolute_path,
@@ -23,7 +24,6 @@ from garage_lite.cli.local.backup_location import (
 from garage_lite.cli.local.backup_output import print_generations, showing_progress
 from garage_lite.cli.local.backup_schedule import list_on_node, verify_on_node
 from garage_lite.cli.local.backup_space import print_versions
-from garage_lite.cli.local.backup_verification import verify_here
 from garage_lite.cli.shell.connect import open_client
 from garage_lite.cli.shell.context import CommandFailed, Context
 from garage_lite.cli.shell.run import with_node
@@ -31,14 +31,19 @@ from garage_lite.cli.shell.tables import format_time
 from garage_lite.cli.shell.terminal import print_warning
 from garage_lite.config import embedded_directory, find_config_file
 from garage_lite.console_files import SETUP_NAME
-from garage_lite.core.errors import DataDirError
+from garage_lite.core.errors import DataDirError, GarageLiteError
 from garage_lite.core.health.backups import FRIEND_PREFIX
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
-from garage_lite.services.backup.api.remote import running_node, sparing_readers
+from garage_lite.services.backup.api.remote import (
+    note_older_damage,
+    note_verification,
+    running_node,
+    sparing_readers,
+)
 from garage_lite.services.backup.api.space_operations import old_versions_json
-from garage_lite.services.backup.check.verify import Verified
+from garage_lite.services.backup.check.verify import Verified, verify
 from garage_lite.services.backup.create.run import Created, Report, create
 from garage_lite.services.backup.errors import VERIFY_ADVICE
 from garage_lite.services.backup.generations import set_retention
@@ -61,6 +66,10 @@ from garage_lite.web.admin.protocol.fields import format_date
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.backup import BackupOldVersions
+
+log = logging.getLogger(__name__)
+
+_NODE_SECONDS: Final = 3.0
 
 
 def _optional_path(path: str | None) -> str | None:
@@ -372,3 +381,34 @@ def restore_backup(context: Context) -> int:
         )
         return 1
     return 0
+
+
+async def verify_here(context: Context, host: Host, location: Location, report: Report) -> Verified:
+    """Verifies a backup without the node, and tells a node on this machine what it has found.
+
+    Raises BackupFailed. The node does not see this command's I/O errors, so it counts its disk as
+    sound only if every file was intact.
+    """
+    address = location.address
+    is_told = location.is_folder and await _tell_node(context, note_verification, address, False)
+    found = await verify(host, waiting(location), report)
+    if is_told and not (found.damage.count or found.older_damage.packs):
+        await _tell_node(context, note_verification, address, True)
+    if found.damaged:
+        await _tell_node(context, note_older_damage, address, found.kept_packs)
+    return found
+
+
+async def _tell_node(
+    context: Context, note: Callable[..., Awaitable[None]], *arguments: object
+) -> bool:
+    """Return False if no node of this machine can be reached, which a verification never needs."""
+    try:
+        if context.flags.rpc_host is not None or find_config_file(context.flags) is None:
+            return False
+        async with asyncio.timeout(_NODE_SECONDS), open_client(context) as (client, _):
+            await note(client, *arguments)
+    except (GarageLiteError, CommandFailed, OSError) as error:
+        log.debug("The node is not told of the verification: %s", error)
+        return False
+    return True

@@ -20,7 +20,6 @@ notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
 versions       `bucket versioning` and `bucket empty`
 imports        `import` and `import-status`
-import_users   `import --users`
 mirror         the `mirror` commands
 losses         the `loss` commands
 disks          `disk list` and `disk acknowledge`

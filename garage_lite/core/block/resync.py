@@ -45,7 +45,7 @@ DELETE_DELAY_US: Final = BLOCK_DELETE_DELAY_MS * 1000
 LEASE_CHECK_US: Final = DELETE_DELAY_US // 2
 """Delay before rechecking a block that a long read still needs."""
 BACKUP_CHECK_US: Final = 24 * 3_600_000_000
-"""The same for a block that a backup holds. See `core/workers/block/held.py`."""
+"""The same for a block that a backup holds. See `core/workers/block/reclaim.py`."""
 
 EARLY_DELETE_US: Final = 3_000_000
 """The deletion delay on a node that is short of space. The other owners of the block receive the

@@ -1,11 +1,8 @@
 """Installs updates: an uploaded file, or a release that the node finds at the build's address.
 
-methods     how the single file and the Debian package take an update
 updater     the one update that is being received or installed
 rules       which release may be installed, and when
 client      the HTTP requests
-checker     reads the list of releases, and remembers the newest
-failures    what is remembered of failed checks and installations
 cluster     asks the nodes whether this one may restart
 service     the scheduled jobs
 operations  the admin operations and the health conditions, also for a flashed box's system

@@ -7,24 +7,26 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
 
 from garage_lite import __version__
+from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import StorageFailed, UpdateLacksSpace, UpdateRefused
+from garage_lite.core.limits import KIB
 from garage_lite.core.lsm.manifest import FORMAT
-from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.records import dumps, loads, pack, stored, unpack
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.auto_update import client
-from garage_lite.services.auto_update.checker import Checker
-from garage_lite.services.auto_update.failures import Failures, load_failures, save_failures
-from garage_lite.services.auto_update.rules import Release, Wait, is_night
+from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
 from garage_lite.services.auto_update.updater import Updater
 from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
-from garage_lite.updates.freshness import Stale, Staleness
+from garage_lite.updates.feed import next_release, read_feed
+from garage_lite.updates.freshness import Seen, Stale, Staleness, judge, load_seen, save_seen
 from garage_lite.updates.manifest import PROGRAM, InstalledVersion, version_key
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
@@ -64,6 +66,108 @@ NOT_FINAL: Final = (
     " Otherwise see the log, and restart the node."
 )
 INTERRUPTED: Final = "its installation did not finish"
+FAILURES_FILE: Final = "update-failures.json"
+FAILED_CHECKS_MAX: Final = 72
+FAILING_MS_MAX: Final = 3 * 86_400_000
+"""Checks that have failed so often in a row, or for so long, are a problem."""
+_TIMES_MS: Final = range(2**47)
+"""The times that can be shown as a date."""
+
+
+@stored(as_array=False, is_checked=True)
+class Failures(NamedTuple):
+    """What a node remembers of failed checks and installations, so that a restart does not end
+    their report. The file is written only when this changes, so an idle disk can sleep.
+    """
+
+    failing_since_ms: int | None = None
+    """When the first of the checks since the last good one failed."""
+    checked_ms: int | None = None
+    """When that good check was."""
+    check_problem: str | None = None
+    install_version: str | None = None
+    install_problem: str | None = None
+
+    def after_good_check(self) -> Failures:
+        return self._replace(failing_since_ms=None, checked_ms=None, check_problem=None)
+
+    def after_failed_check(
+        self, error: str, count: int, checked_ms: int | None, now_ms: int | None
+    ) -> Failures:
+        """`count` is the number of failures in a row since the node started. The first one proves
+        nothing, because the network may not be up yet. `now_ms` is None if it can't be trusted."""
+        since_ms, has_lasted = self.failing_since_ms, count >= FAILED_CHECKS_MAX
+        if now_ms is not None:
+            since_ms = now_ms if since_ms is None else min(since_ms, now_ms)
+            has_lasted |= count > 1 and now_ms - since_ms >= FAILING_MS_MAX
+        problem = error if has_lasted else self.check_problem
+        return self._replace(
+            failing_since_ms=since_ms, checked_ms=checked_ms, check_problem=problem
+        )
+
+    def without_install_problem(self) -> Failures:
+        return self._replace(install_version=None, install_problem=None)
+
+
+def load_failures(files: Files, directory: str) -> Failures:
+    """A file that can't be read counts as none, because the next failures write it again."""
+    try:
+        content = read_whole(files, f"{directory}/{FAILURES_FILE}", 64 * KIB)
+        found = Failures() if content is None else unpack(Failures, loads(content))
+        if any((each or 0) not in _TIMES_MS for each in (found.failing_since_ms, found.checked_ms)):
+            raise ValueError("a time is wrong")
+    except (ValueError, OSError) as error:
+        log.warning("%s is damaged, and is ignored (%s)", FAILURES_FILE, error)
+        return Failures()
+    return found
+
+
+def save_failures(files: Files, directory: str, failures: Failures) -> None:
+    """The file is durable on return. Raises OSError."""
+    replace_whole(files, directory, FAILURES_FILE, dumps(pack(failures)))
+
+
+class Checked(NamedTuple):
+    release: Release | None
+    """The release to install next. An older list offers none, because it may be withdrawn."""
+    header: bytes
+    stale: Stale | None
+
+
+class Checker:
+    """Reads the list of releases, and remembers the newest one across restarts."""
+
+    def __init__(self, files: Files, directory: str) -> None:
+        self._files, self._directory = files, directory
+        self._seen: Seen | None = None
+        self._saved: Seen | None = None
+
+    async def check(self, installed: InstalledVersion, now_ms: int | None) -> Checked:
+        """`now_ms` is None while the clock can't be trusted. Raises UpdateRefused."""
+        content = await client.fetch_header(key.RELEASE_URL)
+        if self._seen is None:
+            self._seen = self._saved = await asyncio.to_thread(
+                load_seen, self._files, self._directory
+            )
+        feed = await asyncio.to_thread(read_feed, content, self._seen.keys)
+        now_s = None if now_ms is None else now_ms // 1000
+        self._seen, stale = judge(feed, self._seen, installed.version, now_s)
+        if self._seen != self._saved:
+            await self._save(self._seen)
+        if stale and stale.kind is Staleness.OLDER:
+            return Checked(None, b"", stale)
+        built_in = (key.PUBLIC_KEY, key.SECOND_KEY)
+        listed = next_release(feed.releases, installed, built_in) or feed.releases[-1]
+        return Checked(newer_release(listed, installed, built_in), listed.header, stale)
+
+    async def _save(self, seen: Seen) -> None:
+        """A full disk must not hide a release. The next check tries again."""
+        try:
+            await asyncio.to_thread(save_seen, self._files, self._directory, seen)
+        except OSError as error:
+            log.warning("The date of the list of releases was not saved: %s", error.strerror)
+        else:
+            self._saved = seen
 
 
 class AutoUpdate:

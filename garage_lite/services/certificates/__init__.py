@@ -10,7 +10,6 @@ Only the operations are imported by a node that has no domain.
     check         gathers what the check of a domain needs
     probe         resolves a domain and tests whether its ports lead here
     diagnosis     decides what is missing
-    drift         decides whether a domain has stopped leading here
     monitor       repeats the check
     forwarding    asks the router to forward the ports
     lego          runs the ACME client

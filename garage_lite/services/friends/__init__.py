@@ -5,7 +5,6 @@ record       what a node keeps about each friend
 protocol     the calls of a link, and their arguments
 link         one link, and the links that a box keeps to a friend
 hosting      the host's side: a guest's files in a vault, and the calls that serve them
-damage       the host's side: which of a guest's files are known to be damaged
 backend      the guest's side: a backup destination over a link
 recovery     reads a backup with a recovery code, without a node, also after a wipe
 carried      imports a backup folder that a guest has carried over

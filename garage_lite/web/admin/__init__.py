@@ -5,7 +5,6 @@ page and the manual.
     request_log    the log lines of this port and the console's
     operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
-    garage_blanks  removes the empty values that Garage's clients send
     garage_clients accepts the extra fields that Garage's clients send
     released_commands  leaves out the problems that the commands of older releases fail on
     legacy_paths   paths of API versions 0 and 1
@@ -15,7 +14,6 @@ page and the manual.
     prometheus     Prometheus text format
     status_page    read-only HTML status page
     manual         serves the manual
-    manual_search  finds sections of the manual
     markdown       Markdown to HTML, for the manual
     api/           the types of requests and responses
     protocol/      declarations, context, request parsing, errors and authorization

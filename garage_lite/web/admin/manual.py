@@ -2,6 +2,8 @@
 
 Pages have no scripts and no external resources. The sidebar repeats the links of the first page,
 and the search runs on the node.
+
+The search finds the sections that contain all words of a query.
 """
 
 from __future__ import annotations
@@ -9,14 +11,15 @@ from __future__ import annotations
 import base64
 import posixpath
 import re
+import textwrap
+from collections.abc import Iterable
 from functools import cache
 from hashlib import sha256
 from html import escape
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from garage_lite.web.admin import manual_search
-from garage_lite.web.admin.markdown import title_of, to_html
+from garage_lite.web.admin.markdown import anchor_of, sections, title_of, to_html
 
 DIRECTORY: Final = Path(__file__).parent.parent / "manual"
 PATH: Final = "/manual/"
@@ -76,6 +79,10 @@ CONTENT_SECURITY_POLICY: Final = (
     f"default-src 'none'; style-src 'sha256-{_DIGEST}'; img-src 'self' data:; base-uri 'none';"
     " form-action 'self'; frame-ancestors 'none'"
 )
+QUERY_CHARACTERS_MAX: Final = 100
+RESULTS_MAX: Final = 30
+_EXCERPT_CHARACTERS: Final = 200
+_PUNCTUATION: Final = "\"'`“”‘’«»?!,.;:()"
 
 
 class Resource(NamedTuple):
@@ -123,12 +130,12 @@ def _source(name: str) -> str:
 
 
 def _results_page(query: str) -> str:
-    query = query.strip()[: manual_search.QUERY_CHARACTERS_MAX]
+    query = query.strip()[:QUERY_CHARACTERS_MAX]
     sources = ((name, _source(name)) for name in pages() if name != FIRST_PAGE)
     items = "".join(
         f'<li><a href="{PATH}{escape(hit.page)}#{escape(hit.anchor)}">{escape(hit.title)}</a>'
         f"<br>{escape(hit.excerpt)}</li>"
-        for hit in manual_search.search(sources, query)
+        for hit in search(sources, query)
     )
     found = f"<ol>{items}</ol>" if items else "<p>No section contains all of these words.</p>"
     return _document("Search", f"<h1>Results for “{escape(query)}”</h1>{found}", query=query)
@@ -142,7 +149,7 @@ def _document(title: str, content: str, current: str = "", query: str = "") -> s
         f"<title>{escape(title)} – Garage Lite</title><style>{STYLE}</style></head><body>"
         f'<header><a href="{PATH}">Manual</a><a href="/">Console</a>'
         f'<form role="search" action="{PATH}"><input type="search" name="q" value="{escape(query)}"'
-        f' maxlength="{manual_search.QUERY_CHARACTERS_MAX}" aria-label="Search the manual">'
+        f' maxlength="{QUERY_CHARACTERS_MAX}" aria-label="Search the manual">'
         f"<button>Search</button></form></header><main>{content}</main>"
         f'<nav aria-label="Contents">{_sidebar(current)}</nav></body></html>'
     )
@@ -177,3 +184,50 @@ def resolve_link(page: str, target: str) -> str | None:
         return None
     name = other.removesuffix(_SUFFIX)
     return PATH + ("" if name == FIRST_PAGE else name) + mark + heading
+
+
+class Hit(NamedTuple):
+    page: str
+    anchor: str
+    title: str
+    excerpt: str
+
+
+def search(pages: Iterable[tuple[str, str]], query: str) -> list[Hit]:
+    """Search pages, given by name and Markdown text, and return the best sections first.
+
+    Case is ignored, and parts of words match. A word counts most in a section's heading, then in
+    the page's title.
+    """
+    words = [word for part in query.lower().split() if (word := part.strip(_PUNCTUATION))]
+    found = []
+    for name, source in pages:
+        title = title_of(source)
+        for heading, text in sections(source):
+            lower = text.lower()
+            scores = [
+                10 * (word in heading.lower())
+                + 5 * (word in title.lower())
+                + min(lower.count(word), 4)
+                for word in words
+            ]
+            if scores and all(scores):
+                found.append((sum(scores), name, title, heading, text))
+    found.sort(key=lambda each: -each[0])
+    return [
+        Hit(
+            name,
+            anchor_of(heading),
+            title if heading == title else f"{title}: {heading}",
+            _excerpt(text, words),
+        )
+        for _, name, title, heading, text in found[:RESULTS_MAX]
+    ]
+
+
+def _excerpt(text: str, words: Iterable[str]) -> str:
+    """Return some text around the first of the words, or the beginning if it has none."""
+    first = min((at for word in words if (at := text.lower().find(word)) >= 0), default=0)
+    start = text.rfind(" ", 0, max(first - _EXCERPT_CHARACTERS // 3, 0)) + 1
+    excerpt = textwrap.shorten(text[start:], _EXCERPT_CHARACTERS, placeholder=" …")
+    return f"… {excerpt}" if start else excerpt

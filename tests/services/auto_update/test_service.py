@@ -17,7 +17,7 @@ from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.privileged.protocol import Refused
-from garage_lite.services.auto_update import checker, failures, methods, service, updater
+from garage_lite.services.auto_update import service, updater
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
 from garage_lite.system import SystemEntropy
 from garage_lite.updates import freshness, key, package, program, trial
@@ -178,7 +178,7 @@ async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monk
     """Root may write to any directory that exists."""
     (box.directory / "new").write_text("99.0")
     box.releases.publish(box.directory / "new", "99.0")
-    monkeypatch.setattr(box.updater, "method", methods.SingleFileUpdate)
+    monkeypatch.setattr(box.updater, "method", updater.SingleFileUpdate)
     monkeypatch.setattr(program, "program_path", lambda _: f"{box.directory}/gone/garage-lite")
     status = await box.after(12)
     assert f"can't write to {box.directory}/gone," in status["available"]["refusal"]
@@ -263,7 +263,7 @@ async def test_checks_that_fail_for_three_days_are_reported_despite_restarts(box
         await box.restart()
         await box.after()
         await box.after(1)
-        written.add((box.directory / failures.FILE).stat().st_mtime_ns)
+        written.add((box.directory / service.FAILURES_FILE).stat().st_mtime_ns)
         assert box.service.problem() is None
         box.hours += 23
     assert len(written) == 1, "an idle disk must sleep"
@@ -296,8 +296,8 @@ async def test_failed_downloads_stay_reported_until_there_is_another_release(box
 
 @pytest.mark.parametrize("content", ["", "[]", '{"checked_ms": 1e99}', '{"check_problem": 1}'])
 def test_a_damaged_record_of_failures_counts_as_none(tmp_path, content):
-    (tmp_path / failures.FILE).write_text(content)
-    assert failures.load_failures(LocalFiles(), str(tmp_path)) == failures.Failures()
+    (tmp_path / service.FAILURES_FILE).write_text(content)
+    assert service.load_failures(LocalFiles(), str(tmp_path)) == service.Failures()
 
 
 async def test_the_release_of_an_expired_list_is_installed_only_on_request(box):
@@ -362,7 +362,7 @@ async def test_a_damaged_record_a_full_disk_and_another_address_stop_no_check(bo
     older = serve(box, release(box, "98.0"))
     box.hours += 1
     serve(box, release(box, "99.0"))
-    with mock.patch.object(checker, "save_seen", side_effect=OSError(errno.ENOSPC, "No space")):
+    with mock.patch.object(service, "save_seen", side_effect=OSError(errno.ENOSPC, "No space")):
         assert (await box.after())["error"] is None
     await box.after(24)
     assert "99.0" in record.read_text()
@@ -467,7 +467,7 @@ async def test_a_lack_of_space_is_not_a_failure_of_the_version(box, monkeypatch,
 
     with monkeypatch.context() as full:
         if step == "unpack":
-            full.setattr(methods.PackageUpdate, "finish_receiving", unpack)
+            full.setattr(updater.PackageUpdate, "finish_receiving", unpack)
         else:
             full.setattr(box.privileged, "call", install)
         for _ in range(service.FAILED_ATTEMPTS_MAX):

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.services.certificates.diagnosis import Observations, Reply
-from garage_lite.services.certificates.drift import DomainHistory
+from garage_lite.services.certificates.monitor import DomainHistory
 
 HERE, OTHER, NONE, UNTESTED, PEER = Reply
 LAN, OLD, NEW = "192.168.1.7", "203.0.113.5", "198.51.100.9"

@@ -6,7 +6,7 @@ import pytest
 from blake3 import blake3
 
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.friends import damage, protocol
+from garage_lite.services.friends import hosting, protocol
 from tests.services.friends.boxes import pack_name
 from tests.waiting import until_async
 
@@ -34,7 +34,7 @@ async def test_a_guest_is_told_only_its_own_damaged_files_also_after_a_restart(
     await host.stop()
     await host.start()
     assert await guest.backend().damaged_files() == [pack_name(1)]
-    monkeypatch.setattr(damage, "users_of", None)  # The bucket is not scanned again.
+    monkeypatch.setattr(hosting, "users_of", None)  # The bucket is not scanned again.
     assert await guest.backend().damaged_files() == [pack_name(1)]
     await guest.backend().remove(pack_name(1))
     assert await guest.backend().damaged_files() == []

@@ -20,8 +20,8 @@ from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
 from garage_lite.services.transfer.client.providers import PROVIDERS
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.services.transfer.engine.interfaces import Entry, ObjectError, TemporaryError
-from garage_lite.services.transfer.importing.content import EtagCheck
 from garage_lite.services.transfer.importing.source import Clients, RemoteSource
+from garage_lite.services.transfer.importing.writer import EtagCheck
 from garage_lite.services.transfer.mirror.destination import part_spans
 from tests.services.backup.destinations.backups import ME
 from tests.services.transfer import provider_mocks as mocks

@@ -7,8 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from garage_lite.web.admin.manual import PATH, images, manual_page, pages
-from garage_lite.web.admin.manual_search import search
+from garage_lite.web.admin.manual import PATH, images, manual_page, pages, search
 from garage_lite.web.admin.markdown import title_of
 from garage_lite.web.i18n import texts
 

@@ -4,7 +4,7 @@ import asyncio
 
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.health.disks import DiskRole
-from garage_lite.web.admin.protocol.last_results import LastResults
+from garage_lite.web.admin.protocol.context import LastResults
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, run
 

@@ -8,13 +8,13 @@ import pytest
 
 from garage_lite.web.admin.manual import (
     PATH,
+    RESULTS_MAX,
     images,
     manual_page,
     pages,
     resolve_link,
     resource,
 )
-from garage_lite.web.admin.manual_search import RESULTS_MAX
 from garage_lite.web.admin.markdown import anchor_of, sections
 from tests.release.archives import RELEASES
 from tests.release.released_code import extract_release

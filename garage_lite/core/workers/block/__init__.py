@@ -4,7 +4,6 @@ layout.
     resync           fetches missing blocks, and deletes or hands off surplus ones
     bulk_fetch       fetches many missing blocks in the order of the peers' packs
     reclaim          deletes unreferenced blocks early if space is short
-    held             ends the postponement of blocks that a backup has released
     packs            scans, seals and compacts pack files
     convert          moves blocks that have a file each into packs
     usage            counts the stored bytes for the storage limit, and compacts at the limit

@@ -409,7 +409,7 @@ class ResyncQueue:
                 if decision.action not in (ResyncAction.FETCH, ResyncAction.HANDOFF):
                     await self._apply_decision(block, due_us, entry, decision)
                     if state.held_by_backup and not await store.leases.is_held_by_backup(block):
-                        store.leases.note_backup_release()  # `held.py` may have missed the entry
+                        store.leases.note_backup_release()  # reclaim.py may have missed it
                     return
             if decision.action is ResyncAction.HANDOFF:
                 await self._hand_off(block, due_us, entry)

@@ -1,6 +1,5 @@
 """Imports buckets from another S3 server into this cluster.
 
-content      reads an object, resuming after a broken connection, and checks it against its ETag
 context      the parts of a node that imports use
 destination  a bucket of this cluster as the destination of the engine
 differences  names the properties of an object that the import has changed

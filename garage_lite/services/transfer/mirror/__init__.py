@@ -3,7 +3,6 @@
 operations   the admin operations
 service      the mirrors of a node: their files, changes and tasks
 record       a mirror's settings and history, its schedule, and when it is behind
-checks       tests a destination before it is used
 source       reads a bucket of this cluster
 destination  compares and writes objects on the other server
 review       checks the names of the copies after a run, and propagates deletions

@@ -1,17 +1,20 @@
-"""The mirrors of one node. Each has a file, and a scheduler that runs it whenever it is due."""
+"""The mirrors of one node. Each has a file, and a scheduler that runs it whenever it is due.
+
+A mirror's destination is tested before objects are sent to it.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.block.pacing import BandwidthSchedule, TokenBucket
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, StorageFailed
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, NoSuchBucket, StorageFailed
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.ports import Files
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -20,14 +23,14 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
+from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff, asked_pause_s
 from garage_lite.services.transfer.client.errors import RemoteError
 from garage_lite.services.transfer.client.s3 import S3Client
-from garage_lite.services.transfer.engine.interfaces import TransferError
+from garage_lite.services.transfer.engine.interfaces import TransferError, TransferSource
 from garage_lite.services.transfer.engine.report import Estimate
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
 from garage_lite.services.transfer.mirror.bandwidth import Limit, Pacer
-from garage_lite.services.transfer.mirror.checks import check_writing, prepare_bucket, refuse_wiping
 from garage_lite.services.transfer.mirror.destination import RemoteDestination, RestoreCheck
 from garage_lite.services.transfer.mirror.record import MirrorRecord, Run, Settings
 from garage_lite.services.transfer.mirror.review import Review
@@ -46,6 +49,7 @@ CLEANUP_SECONDS: Final = 10.0
 RUN_BACKOFF: Final = Backoff(attempts=5)
 CHECK_BACKOFF: Final = Backoff(attempts=3)
 _DAMAGED: Final = "Its file is damaged. Remove the mirror and add it again."
+PROBE_KEY: Final = "garage-lite-write-test"
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,3 +350,52 @@ class Mirrors:
             return 0
         minute = self._services.minute_of_day(self._clock.now_us())
         return BandwidthSchedule.parse(record.settings.bandwidth).rate_at(minute)
+
+
+async def prepare_bucket(
+    client: S3Client, settings: Settings, catalog: CatalogCache, nodes: Collection[NodeId]
+) -> bool:
+    """Create the remote bucket if it is missing, and return whether it was.
+
+    Raises RemoteError, or InvalidArgument if it is the mirrored bucket itself. Addresses cannot
+    show that, so it is recognized by the node id that every response of this program carries.
+    """
+    try:
+        headers = await client.probe(settings.remote_bucket, settings.remote_prefix)
+    except errors.BucketMissing as missing:
+        try:
+            await client.create_bucket(settings.remote_bucket)
+        except errors.Denied as denied:
+            message = f"{missing.message} This key may not create it: {denied.message}"
+            raise errors.BucketMissing(message) from denied
+        await client.check_region(settings.remote_bucket, {})
+        return True
+    await client.check_region(settings.remote_bucket, headers)
+    if headers.get("x-amz-id-2") in {node.hex()[:16] for node in nodes}:
+        try:
+            target = catalog.resolve(settings.remote_bucket, settings.endpoint.access_key_id)
+        except NoSuchBucket:
+            return False
+        if target.id.hex() == settings.bucket_id:
+            raise InvalidArgument("A bucket cannot be mirrored onto itself.")
+    return False
+
+
+async def refuse_wiping(client: S3Client, settings: Settings, source: TransferSource) -> None:
+    """Refuse to propagate deletions from an empty bucket, which probably awaits its restore."""
+    async with (
+        aclosing(source.listing()) as here,
+        aclosing(client.list_objects(settings.remote_bucket, settings.remote_prefix)) as there,
+    ):
+        if await anext(here, None) is None and await anext(there, None) is not None:
+            raise InvalidArgument(
+                "The bucket is empty, so this mirror would delete every object at the destination."
+                " Restore the bucket first, or do not propagate deletions."
+            )
+
+
+async def check_writing(client: S3Client, settings: Settings) -> None:
+    """Start and abort a multipart upload, which leaves no object. Raises RemoteError."""
+    key = settings.remote_prefix + PROBE_KEY
+    upload_id = await client.create_upload(settings.remote_bucket, key, {})
+    await client.abort_upload(settings.remote_bucket, key, upload_id)

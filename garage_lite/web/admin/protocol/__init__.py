@@ -3,7 +3,6 @@
 operation    the declaration of an operation
 members      what a declaration lets a member do
 context      the node's services, as the operations see them
-last_results the last measurements, for status reports while a disk is slow
 fields       ids and timestamps
 validation   checks a request against its type
 errors       error codes and HTTP statuses

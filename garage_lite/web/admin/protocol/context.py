@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, Protocol, TypeVar
@@ -15,8 +16,9 @@ from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disks
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.errors import DiskNotResponding, GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.health.file_systems import FileSystemWarning
 from garage_lite.core.health.kinds import ConditionKind, Detail
 from garage_lite.core.ids import NodeId
@@ -36,7 +38,6 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.errors import AdminError
-from garage_lite.web.admin.protocol.last_results import LastResults
 from garage_lite.web.admin.protocol.operation import AdminOperation
 
 if TYPE_CHECKING:
@@ -45,6 +46,45 @@ if TYPE_CHECKING:
     from garage_lite.web.admin.api.updates import SystemUpdateStatus
 
 T = TypeVar("T")
+
+_LOOK_SECONDS: Final = 0.1
+
+
+class LastResults:
+    """Lets the status reports do without a measurement that waits for a disk."""
+
+    def __init__(self) -> None:
+        self._running: dict[str, asyncio.Task[Any]] = {}
+        self._results: dict[str, Any] = {}
+
+    async def get(
+        self, disks: Disks, name: str, measure: Callable[[], Coroutine[Any, Any, T]], default: T
+    ) -> T:
+        """Return the result of `measure`, or its last one if it is late while a disk is slow.
+
+        A late measurement continues, and no other of its name starts until it has ended.
+        """
+        earlier = self._running.get(name)
+        # An earlier one may have begun before the change that the caller wants to see.
+        if earlier is None or await self._ends(disks, earlier):
+            if name not in self._running:
+                self._running[name] = asyncio.create_task(measure())
+                self._running[name].add_done_callback(lambda task: self._keep(name, task))
+            if await self._ends(disks, task := self._running[name]):
+                with suppress(DiskNotResponding):
+                    return task.result()  # type: ignore[no-any-return]
+        return self._results.get(name, default)  # type: ignore[no-any-return]
+
+    async def _ends(self, disks: Disks, task: asyncio.Task[Any]) -> bool:
+        while not (await asyncio.wait([task], timeout=_LOOK_SECONDS))[0]:
+            if any(disk.is_slow for disk in disks if disk.role is not DiskRole.BACKUP):
+                return False
+        return True
+
+    def _keep(self, name: str, task: asyncio.Task[Any]) -> None:
+        del self._running[name]
+        if not task.cancelled() and task.exception() is None:
+            self._results[name] = task.result()
 
 
 class DiskSpace(NamedTuple):

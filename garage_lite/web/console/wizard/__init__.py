@@ -2,7 +2,6 @@
 
 steps             parts shared by all pages
 claim             step 1: setup code and password
-updates           the question about automatic updates in step 1
 storage           step 2: data directory and capacity
 disks             whole disks as options in step 2
 add_disk          adds a data disk to a node that is set up
@@ -15,5 +14,4 @@ bucket            step 5: first bucket and access key
 connect           step 6: application settings and a test
 backup_choice     restore from a backup: choose the backup
 restore           restore from a backup: target, progress and result
-smoke_test        stores, reads and deletes an object over S3
 """

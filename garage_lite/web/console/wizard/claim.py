@@ -2,25 +2,36 @@
 
 The page works without scripts. The code may be given in the URL fragment, which browsers do not
 send to the server; a script then copies it into the form.
+
+This step also asks about automatic updates, because a new, a joining and a restored node have it in
+common. No answer is preselected, and none means off.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Mapping
 from html import escape
 from typing import Final
 
 from aiohttp import web
 
 from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
+from garage_lite.updates import key
+from garage_lite.updates.settings import MODES, UTC_OFFSETS, UpdateSettings, save_settings
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
 from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
+from garage_lite.web.console.state.updates import UPDATES
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard.steps import step_indicator
-from garage_lite.web.console.wizard.updates import save_update_answer, update_question
+
+_OFFSET: Final = '<input type="hidden" name="utc_offset">'
+"""A flashed box restarts for system updates at night, so it needs this whatever the answer."""
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
@@ -126,3 +137,34 @@ ROUTES: Final = (
     Route("GET", "/setup", show, AccessLevel.PUBLIC),
     Route("POST", "/setup/claim", claim, AccessLevel.PUBLIC, form=True),
 )
+
+
+def _finds_releases(ctx: RequestContext) -> bool:
+    return ctx.console.services.require(UPDATES).finds_releases()
+
+
+def update_question(ctx: RequestContext, chosen: str) -> str:
+    if not _finds_releases(ctx):
+        return _OFFSET if ctx.console.services.find(SYSTEM_UPDATES) else ""
+    options = "".join(
+        f'<label class="check"><input type="radio" name="updates" value="{mode}" required'
+        f"{' checked' if mode == chosen else ''}>"
+        f"<span>{escape(ctx.t(f'update.mode_{mode}'))}</span></label>"
+        for mode in MODES
+    )
+    return (
+        f'<fieldset class="stack tight"><legend>{escape(ctx.t("update.automatic"))}</legend>'
+        f'{options}<p class="hint">{escape(ctx.t("update.privacy", url=key.RELEASE_URL))}</p>'
+        f"{_OFFSET}</fieldset>"
+    )
+
+
+async def save_update_answer(ctx: RequestContext, fields: Mapping[str, str]) -> None:
+    """Raises OSError."""
+    console, mode = ctx.console, fields.get("updates", "")
+    offset = next((n for n in UTC_OFFSETS if str(n) == fields.get("utc_offset")), None)
+    if not _finds_releases(ctx):
+        mode = "" if offset is None else "off"
+    if mode in MODES:
+        settings = UpdateSettings(mode, offset)
+        await asyncio.to_thread(save_settings, console.files, console.account.directory, settings)

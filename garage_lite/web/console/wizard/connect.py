@@ -10,6 +10,8 @@ from aiohttp import web
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission, Versioning
+from garage_lite.outgoing.client import REQUEST_SECONDS, direct_route, new_session
+from garage_lite.outgoing.failures import FAILURES, describe_failure
 from garage_lite.web.admin.handlers.access_keys import existing_key
 from garage_lite.web.admin.handlers.addresses import public_s3_url
 from garage_lite.web.admin.handlers.durability import (
@@ -29,8 +31,8 @@ from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard import old_disk
-from garage_lite.web.console.wizard.smoke_test import OBJECT_KEY, run_smoke_test
 from garage_lite.web.console.wizard.steps import step, step_page
+from garage_lite.web.s3.auth.signer import Signer
 
 _APPLICATION_BY_PURPOSE: Final = {
     "files": "",
@@ -41,6 +43,8 @@ _APPLICATION_BY_PURPOSE: Final = {
     "peertube": "peertube",
 }
 """The application whose snippet is expanded, by the bucket's purpose."""
+OBJECT_KEY: Final = "garage-lite-test.txt"
+CONTENT: Final = b"If you can read this, it works.\n"
 
 
 @step("connect")
@@ -206,3 +210,34 @@ ROUTES: Final = (
     Route("POST", "/setup/finish", finish, form=True),
     Route("GET", "/setup/done", done),
 )
+
+
+async def run_smoke_test(
+    host: str, bucket: str, key: AccessKey, region: str, now_s: int, made: list[str]
+) -> str:
+    """Store, read and delete one object at `host` (host:port). Return "" on success, or else a
+    description of the failure. The ids of the versions that it leaves are added to `made`.
+
+    It goes through the S3 port, as a client would.
+    """
+    path = f"/{bucket}/{OBJECT_KEY}"
+    signer = Signer(key.id, key.secret, region, now_s)
+    try:
+        async with new_session(
+            REQUEST_SECONDS, route=direct_route, base_url=f"http://{host}"
+        ) as session:
+            for method, status in (("PUT", 200), ("GET", 200), ("DELETE", 204)):
+                headers = signer.headers((method, path, ""), {"host": host})
+                body = CONTENT if method == "PUT" else None
+                async with session.request(method, path, headers=headers, data=body) as response:
+                    content = await response.read()
+                if method != "GET" and (version := response.headers.get("x-amz-version-id")):
+                    made.append(version)
+                if response.status != status:
+                    excerpt = content[:500].decode("utf-8", "replace")
+                    return f"{method}: {response.status} {excerpt}"
+                if method == "GET" and content != CONTENT:
+                    return "GET: the content differs from what was uploaded"
+    except FAILURES as error:
+        return describe_failure(host, error)
+    return ""

@@ -5,9 +5,8 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.health.backups import OldVersions
-from garage_lite.services.backup.backends import lifecycle, s3
-from garage_lite.services.backup.backends.lifecycle import Verdict
-from garage_lite.services.backup.backends.versioning import expire_old_versions
+from garage_lite.services.backup.backends import s3, versioning
+from garage_lite.services.backup.backends.versioning import Verdict, expire_old_versions
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -58,16 +57,16 @@ def configuration(*rules):
     ],
 )
 def test_no_rule_of_the_owner_is_shortened(existing, verdict):
-    assert lifecycle.judge(lifecycle.rules_in(configuration(existing)), "box/", 30) == verdict
+    assert versioning.judge(versioning.rules_in(configuration(existing)), "box/", 30) == verdict
 
 
 def test_other_rules_keep_their_bytes_and_their_form():
     old = "<Rule>\t<ID>&#97;</ID><Prefix>é/</Prefix><Status>Enabled</Status><New a='1'/></Rule >"
-    new = lifecycle.new_rule(lifecycle.rules_in(configuration(old)), "a&b/", 30, markers=False)
+    new = versioning.new_rule(versioning.rules_in(configuration(old)), "a&b/", 30, markers=False)
     assert "</ID><Prefix>a&amp;b/</Prefix>" in new
-    assert lifecycle.with_rule(configuration(old), new) == configuration(old, new)
+    assert versioning.with_rule(configuration(old), new) == configuration(old, new)
     with pytest.raises(MalformedXml):
-        lifecycle.rules_in(configuration("<Rule><Action><Delete/></Action></Rule>"))
+        versioning.rules_in(configuration("<Rule><Action><Delete/></Action></Rule>"))
 
 
 @pytest.fixture
@@ -101,7 +100,7 @@ async def test_the_rule_is_added_once_when_versioning_is_turned_on(w):
     assert w.proxy.count("PUT", "lifecycle") == 1
     after = await rules(w)
     assert after.startswith(before.removesuffix(b"</LifecycleConfiguration>"))
-    added = lifecycle.rules_in(after)[1]
+    added = versioning.rules_in(after)[1]
     assert added.child("Filter").value("Prefix") == "box/"
     assert added.child("Expiration").value("ExpiredObjectDeleteMarker") == "true"
 

@@ -15,7 +15,6 @@ from garage_lite.core.records import pack, unpack
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.interfaces import Entry, ObjectError, TemporaryError
 from garage_lite.services.transfer.engine.report import NOTES_MAX, Report
-from garage_lite.services.transfer.importing.content import EtagCheck
 from garage_lite.services.transfer.importing.plan import is_copy_of, parse_etag, plan_for
 from garage_lite.services.transfer.importing.probe import addresses_for
 from garage_lite.services.transfer.importing.record import (
@@ -23,6 +22,7 @@ from garage_lite.services.transfer.importing.record import (
     ImportOptions,
     ImportRecord,
 )
+from garage_lite.services.transfer.importing.writer import EtagCheck
 
 MD5 = "0123456789abcdef0123456789abcdef"
 
