@@ -9,6 +9,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.protocol.errors import bad_request
+
 _KINDS: Final = """
     backup_failed backup_history_damaged backup_overdue backup_passphrase_unconfirmed
     bad_data_repaired blocks_damaged blocks_missing clock_wrong cluster_key_file cluster_key_missing
@@ -39,11 +42,19 @@ _REFUSALS: Final = (None, "change_running", "last_copy", "no_other_node", "too_f
 
 
 def for_released_command(operation: str, response: Any) -> Any:
-    """Return the response of an operation without what such a command would fail on."""
+    """Return the response of an operation without what such a command would fail on.
+
+    Raises AdminError instead of leaving out a problem, or the command would say that there is none.
+    """
     if operation == "ListClusterEvents":
         return _of_known_kinds(response)
     if operation == "ListClusterTroubles":
-        troubles = _of_known_kinds(response["troubles"])
+        if (troubles := response["troubles"]) != _of_known_kinds(troubles):
+            text = (
+                "The cluster has a problem that this command is too old to show. Run"
+                " `garage-lite troubles` of the node's own version, or open the console."
+            )
+            raise bad_request(coded("health.older_command", text))
         return response | {"troubles": [_with_known_actions(each) for each in troubles]}
     return response
 

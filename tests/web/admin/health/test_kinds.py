@@ -19,6 +19,7 @@ from garage_lite.core.health.remedies import RemedyAction, Safety, Situation
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.operations import bound_operations
+from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.i18n import texts
 from tests.web.admin.conftest import Lone, lone
 from tests.web.admin.health.receivers import webhook
@@ -72,8 +73,12 @@ async def test_a_released_command_gets_only_the_kinds_and_actions_that_it_knows(
     monkeypatch.setitem(FINDERS, kind, lambda *_: iter([{}]))
     await HealthMonitor(lone.context).check()
     rpc = bound_operations(lone.context)
-    found = (await rpc["ListClusterTroubles"]({}))["troubles"]
-    assert [[action["name"] for action in each["actions"]] for each in found] == released
+    if released:
+        found = (await rpc["ListClusterTroubles"]({}))["troubles"]
+        assert [[action["name"] for action in each["actions"]] for each in found] == released
+    else:
+        with pytest.raises(AdminError, match="too old to show"):
+            await rpc["ListClusterTroubles"]({})
     assert len(await rpc["ListClusterEvents"]({})) == len(released)
 
     (plain,) = (await lone.do("ListClusterTroubles"))["troubles"]
