@@ -109,7 +109,7 @@ async def test_another_node_does_what_it_is_asked(lone: Lone) -> None:
         await a.running.connect_to(b.peer)
 
         async def answer(payload: Any) -> Any:
-            name, parameters = payload
+            name, parameters, _ = payload
             assert (name, parameters["node"]) == ("GetNodeInfo", "self")
             return {"success": {b.id.hex(): {"hostname": "cellar"}}, "error": {}}
 
