@@ -228,6 +228,7 @@ async def test_rules_need_the_feature_but_an_empty_configuration_does_not(tmp_pa
         assert not w.settings.documents.entries
 
 
+@pytest.mark.tier("medium")
 async def test_a_full_queue_counts_what_it_drops(w, monkeypatch, caplog):
     monkeypatch.setattr(notifications, "NOTIFICATION_QUEUE_MAX", 2)
     await w.fill("a", "b", "c", "d")

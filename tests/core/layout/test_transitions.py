@@ -160,6 +160,7 @@ class World:
             assert [version.number for version in member.known.active] == [newest]
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("seed", range(12))
 def test_no_read_misses_an_acknowledged_write(seed: int) -> None:
     World(seed).run(versions=3, steps=100)

@@ -57,6 +57,7 @@ async def behind(p, mock):
     return mock
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("host", "typed", "location"),
     [

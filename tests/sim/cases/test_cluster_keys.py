@@ -31,6 +31,7 @@ def unwrap(node, wrapped):
     return node.run(lambda running: running.storage.keyring.unwrap(wrapped))
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("seed", range(3))
 def test_every_node_keeps_the_keys_that_several_created_at_once(seed):
     async def scenario(cluster):

@@ -36,6 +36,7 @@ from tests.sim.harness.cluster import Cluster
 RACERS = {"inline": (50, 100), "blocks": (12, 10_000)}
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", RACERS)
 @pytest.mark.parametrize("bucket", [BUCKET, VERSIONED], ids=["off", "versioned"])
 def test_of_many_racers_one_wins_and_is_read_everywhere(bucket: Bucket, size: str) -> None:

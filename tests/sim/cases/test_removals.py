@@ -56,6 +56,7 @@ async def is_there(cluster: Cluster, by: int, version: ObjectVersion) -> bool:
     return True
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("place", [0, 5, VERSIONS - 1])
 def test_a_version_goes_where_the_condition_holds_and_is_seen_to_be_gone_at_once(
     place: int,

@@ -95,6 +95,7 @@ def test_the_last_tag_counts_though_a_clock_was_ahead() -> None:
     run_on(test)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 def test_tags_for_what_is_gone_bring_nothing_back(

@@ -220,6 +220,7 @@ def test_a_listed_version_stays_visible_if_it_is_replaced_during_read_repair():
         run_on(test)
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("deletes", [False, True], ids=["put", "delete"])
 @pytest.mark.parametrize("conditional", [False, True], ids=["plain", "conditional"])
 def test_a_write_that_a_versioning_change_rejects_keeps_its_place(deletes, conditional):

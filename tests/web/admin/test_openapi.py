@@ -123,6 +123,7 @@ async def test_the_node_serves_it_to_anybody(port: Port) -> None:
         assert headers["Access-Control-Allow-Origin"] == "*"
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("name", [n for n, op in OPERATIONS.items() if op.body is Body.WHOLE])
 async def test_members_that_are_described_are_read(lone: Lone, name: str) -> None:
     example = CHECKER.example(body_schema(name))

@@ -198,6 +198,7 @@ def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):
         assert visitor.ask("GET", "/v2/ListKeysInfo")[0]["accessKeyId"] == key["accessKeyId"]
 
 
+@pytest.mark.tier("medium")
 def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):
     node.asked("CreateAccount", {"name": "chief", "administrator": True})
     scope = ["CreateAccount", "ResetAccount", "CreateKey"]

@@ -219,6 +219,7 @@ def test_a_block_that_differs_from_its_announcement_is_not_stored(
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "payload",
     [

@@ -16,6 +16,7 @@ from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("seed", range(4))
 def test_i24_replicas_that_missed_writes_converge_to_the_same_bytes(seed: int) -> None:
     rng = random.Random(seed)

@@ -131,6 +131,7 @@ def test_the_blocks_of_a_lost_pack_are_fetched_again():
     run(scenario())
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("steps_before", range(5))
 @pytest.mark.parametrize(("make", "contents"), [(with_garbage, KEPT), (unconverted, CONTENTS)])
 def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):

@@ -119,6 +119,7 @@ def swap(host, path, other):
     host.write(path, host.read(other))
 
 
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("location", [PLAIN, ENCRYPTED], ids=["plain", "encrypted"])
 @pytest.mark.parametrize("harm", [alter, shorten, remove, spoil, swap])
 @simulated
