@@ -120,6 +120,7 @@ def test_a_refusal_that_can_be_overridden_offers_that(page, watched, node, tmp_p
     node.cli("backup", "create", str(folder))
     shutil.rmtree(folder)
     older.rename(folder)
+    node.asked("SetBackupSchedule", {"remove": True})
     page.goto(f"{node.url}/#/settings/backups")
     add_folder(page, "Set up backups", folder)
     expect(page.get_by_label("Use this destination anyway")).to_have_count(0)

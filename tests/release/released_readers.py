@@ -59,7 +59,7 @@ def by_keywords(kind):
 
 def _job_readers():
     imports, restores = at("services.transfer.importing.service"), at("services.backup.file_job")
-    offline, plans = at("appliance.offline_jobs"), at("appliance.backup_restore")
+    offline, plans = at("appliance.offline_jobs"), at("appliance.restore_plan")
     friends, copies = at("services.friends.record"), at("services.friends.copies")
     emptying = at("core.workers.block.emptying.record")
 
@@ -105,7 +105,7 @@ def _job_readers():
         "offline job": offline_request,
         "disk job": unpacking(at("web.console.state.disk_job").DiskJob),
         "emptying": lambda content: emptying.decode_records(content)[0],
-        "file system checks": unpacking(at("appliance.remounts").CheckHistory),
+        "file system checks": unpacking(at("appliance.check_limit").CheckHistory),
         "wizard's restore": restore_plan,
     }
 
@@ -117,7 +117,7 @@ def _service_readers():
         at(f"services.certificates.{name}") for name in ("monitor", "certificates", "service")
     )
     cards, scrub = at("appliance.card_copy"), at("core.block.scrub")
-    updates, failures = at("updates.settings"), at("services.auto_update.service")
+    updates, failures = at("updates.settings"), at("services.auto_update.failures")
     events, alerts = at("core.model.notifications.events"), at("services.alerts.destinations")
 
     def domain_history(content):

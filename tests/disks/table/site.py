@@ -43,7 +43,7 @@ admin_token = "{token}"
 class _Receiver(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
-        self.server.services.append(json.loads(body)["event"])
+        self.server.alerts.append(json.loads(body)["event"])
         self.send_response(204)
         self.end_headers()
 
