@@ -36,6 +36,11 @@ _PROBE_US: Final = 3_000_000
 _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 
+def own_storage(own_directory: str) -> str:
+    """Return the folder that an appliance offers on its system disk."""
+    return f"{own_directory}/storage"
+
+
 def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
     """Return candidate locations, best first: safe file systems, dedicated disks before the system
     disk, and then by free space."""
@@ -44,10 +49,10 @@ def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
         if mount.path.startswith(_SYSTEM_PATHS) or mount.read_only or attached_volume(mount.path):
             continue
         root = mount.path == "/"
-        path = f"{own_directory}/storage" if root else f"{mount.path}/{FOLDER}"
+        path = own_storage(own_directory) if root else f"{mount.path}/{FOLDER}"
         places.append(_describe(files, path, mount))
     if not places:
-        places = [describe_location(files, f"{own_directory}/storage")]
+        places = [describe_location(files, own_storage(own_directory))]
     order = {"disk": 0, "usb": 1, "system": 2, "sd": 3}
     return sorted(
         places,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.appliance import disk_plan
-from garage_lite.appliance.data_locations import DATA, write_and_read
+from garage_lite.appliance.data_locations import DATA, own_storage, write_and_read
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
@@ -19,16 +19,17 @@ from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
 _TEST_BYTES: Final = 4096
 
 
-def check_plan(host: Host, text: str, plan: DiskPlan, *, force: bool, is_appliance: bool) -> None:
+def check_plan(host: Host, text: str, plan: DiskPlan, *, force: bool, appliance: str) -> None:
     """Raise GarageLiteError unless the job may begin. `text` is the content of garage.toml.
 
-    With `force`, the owner insists on a folder for which this raises DoubtfulTarget.
+    With `force`, the owner insists on a folder for which this raises DoubtfulTarget. `appliance` is
+    the directory of the appliance that runs the node, or "".
     """
     if folder := new_folder(host, text, plan):
-        if not force and (doubt := _doubt(host, plan, folder)):
+        if not force and (doubt := _doubt(host, plan, folder, appliance)):
             raise DoubtfulTarget(doubt)
         _check_writable(host, plan.target or plan.new_metadata)
-    if is_appliance:  # The owner of any other node can edit garage.toml.
+    if appliance:  # The owner of any other node can edit garage.toml.
         if disk_plan.is_copied(host, plan):  # garage.toml was changed back by hand
             refuse_moved_metadata(host.files, plan.metadata)
         text = disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
@@ -50,7 +51,7 @@ def shares_old_disk(host: Host, plan: DiskPlan, folder: str) -> bool:
     return is_within(old, managed) if managed else disk_plan.same_device(host, old, folder)
 
 
-def _doubt(host: Host, plan: DiskPlan, folder: str) -> str | None:
+def _doubt(host: Host, plan: DiskPlan, folder: str, appliance: str) -> str | None:
     """Return why the folder is probably not where its owner wants the data."""
     from garage_lite.appliance.backup_search import search  # imported on first use
 
@@ -58,7 +59,8 @@ def _doubt(host: Host, plan: DiskPlan, folder: str) -> str | None:
     is_same = shares_old_disk(host, plan, folder)
     if is_same and _are_neighbors(host.resolve(plan.data or plan.metadata), folder, mount):
         return None
-    if mount == "/" and not own_names(host.files, folder):
+    is_offered = bool(appliance) and folder == host.resolve(own_storage(appliance))
+    if mount == "/" and not is_offered and not own_names(host.files, folder):
         text = "{path} is an empty folder on the system disk. Is the new disk mounted there?"
         return coded("replace.system_disk", text, path=folder)
     if is_same:

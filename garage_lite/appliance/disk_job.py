@@ -179,7 +179,8 @@ class DiskJobRunner:
         """Refuse a job that must not begin. Checks of the disks belong in `check_plan`."""
         await self.check_old_disk(plan, is_gone=is_gone)
         host, text = self._host, await asyncio.to_thread(self._settings.read)
-        work = partial(check_plan, host, text, plan, force=force, is_appliance=self._is_appliance)
+        appliance = self._directory if self._is_appliance else ""
+        work = partial(check_plan, host, text, plan, force=force, appliance=appliance)
         await _within_deadline(work, plan.target or plan.new_metadata)
 
     async def new_job(self, plan: DiskPlan, is_gone: bool, accepts_loss: bool) -> DiskJob:

@@ -13,6 +13,7 @@ import pytest
 
 from garage_lite import cli
 from garage_lite.cli.remote import disk_appliance, disk_replace
+from garage_lite.cli.remote.disk_jobs import job_of, outcome_lines
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
@@ -187,6 +188,29 @@ async def test_the_owner_can_overrule_a_doubt(owner, why) -> None:
     old, new = request_for(owner.box, DOUBTS[why])
     has_failed, said = await owner.ask(old, new, "force")
     assert not has_failed and owner.box.paths()[1] == [f"{new}/data"], said
+
+
+@pytest.mark.parametrize("owner", [Console, BoxCommand], indirect=True)
+async def test_the_system_disk_that_a_box_offers_needs_no_confirmation(owner) -> None:
+    system_folder(box := owner.box)
+    (offered := box.config.parent / "storage").mkdir()
+    has_failed, said = await owner.ask(box.old, offered)
+    assert not has_failed and box.paths()[1] == [f"{offered}/data"], said
+
+
+@pytest.mark.parametrize(
+    ("state", "first"),
+    [
+        ("finished", "The node no longer uses /a/data. It copied 2 B."),
+        ("canceled", "Emptying /a/data was canceled."),
+        ("failed", "Emptying /a/data failed: No."),
+    ],
+)
+def test_a_report_begins_with_its_disk_as_in_the_releases(state, first) -> None:
+    counts = {"bytesDone": 2, "unreadableBlocks": 0, "lostFileCount": 0}
+    error = "No." if state == "failed" else None
+    report = {"path": "/a/data", "state": state, "error": error, "gone": False, "stillUsed": []}
+    assert outcome_lines(job_of(report | counts))[0] == first
 
 
 @pytest.mark.parametrize("owner", [Console, BoxCommand], indirect=True)

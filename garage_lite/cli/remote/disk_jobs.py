@@ -163,20 +163,25 @@ def print_outcome(job: DiskJob) -> int:
 
 
 def outcome_lines(job: DiskJob) -> list[str]:
+    """The first line names the disk, because `disk status` prints several jobs in a row."""
     if job.is_running:
         return [f"Emptying {job.plan.data}: {progress(job)}"]
+    plan, report = job.plan, job.report
     ending = [english("replace", key, path=path) for key, path in job.ending]
     if job.has_gone_back:
         return ending
-    lines = metadata_lines(job)
-    if job.failure:
-        lines.append(f"The job failed: {job.failure.rstrip('.')}.")
-        lines += [_LOSS_HINT] if job.needs_consent else []
-    elif job.report is not None and job.state is JobState.FINISHED:
-        lines += _data_lines(job.report)
-    elif job.report is not None and job.report["error"]:
-        lines.append(job.report["error"])
-    return lines + ending
+    subject = f"Emptying {plan.data}" if report else f"{plan.verb} {plan.disk}"
+    if job.state is JobState.FAILED:
+        first = f"{subject} failed: {job.failure.rstrip('.')}."
+        return [first, *[_LOSS_HINT] * job.needs_consent, *metadata_lines(job), *ending]
+    if job.state is JobState.CANCELED:
+        first = f"{subject} was canceled. {(report and report['error']) or ''}".rstrip()
+        return [first, *metadata_lines(job), *ending[1:]]
+    lines, size = metadata_lines(job), report and format_size(report["bytesDone"])
+    lines += _data_lines(report) if report else []
+    if not lines and len(ending) == 1:
+        return [f"The node has copied {size}. {ending[0]}"] if size else ending
+    return [ending[0] + (f" It copied {size}." if size else ""), *lines, *(ending[1:] or ending)]
 
 
 def metadata_lines(job: DiskJob) -> list[str]:
@@ -204,7 +209,7 @@ def loss_lines(paths: list[str]) -> list[str]:
 
 
 def _data_lines(job: Report) -> list[str]:
-    lines = [f"The node has copied {format_size(job['bytesDone'])}."]
+    lines = []
     if job["unreadableBlocks"]:
         count = format_count(job["unreadableBlocks"], "block")
         lines.append(f"{count} could not be read. Replaced from elsewhere: {job['healedBlocks']}.")
