@@ -150,5 +150,5 @@ class ApplianceAlerts:
         seen, outage = self._availability, self._outage
         is_settled = seen.is_steady or seen.phase is Phase.NOT_SET_UP or self._is_stop_requested
         starts = 0 if is_settled else min(seen.crashes + 1, CRASHES_MAX)
-        reported = {"outage": [outage.pack()], "isSilent": self._is_silent} if outage else {}
-        return {"starts": starts, **reported}
+        is_silent = bool(outage) and self._is_silent
+        return {"starts": starts, "outage": outage and [outage.pack()], "isSilent": is_silent}

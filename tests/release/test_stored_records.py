@@ -10,7 +10,9 @@ import sys
 
 import pytest
 
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.text.coded import code_of
+from garage_lite.services.alerts.state_files import StateFile
 from tests.release import released_readers
 from tests.release.nodes import ROOT
 from tests.release.records import RECORDS, TEXT, example, records_in
@@ -149,6 +151,14 @@ def test_every_record_is_listed():
     }
     used = {kind for path, text in users.items() for kind in classes_read(path, text)}
     assert len(used) > len(RECORDS) and used - listed == set(), "add them to RECORDS"
+
+
+def test_the_files_of_alerts_keep_unknown_keys_and_drop_empty_ones(tmp_path):
+    (tmp_path / "state.json").write_text('{"newer": 1, "queue": [1], "starts": 2}')
+    file = StateFile(LocalFiles(), str(tmp_path), "state.json")
+    file.load()
+    file.save(lambda: {"queue": [], "starts": 3})
+    assert json.loads((tmp_path / "state.json").read_text()) == {"newer": 1, "starts": 3}
 
 
 def test_no_record_is_stored_without_the_codec():

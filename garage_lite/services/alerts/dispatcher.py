@@ -222,7 +222,7 @@ class Dispatcher:
 
     def _channels_document(self) -> dict[str, Any]:
         destinations = self.destinations
-        return {"destinations": pack(destinations)} if destinations.channels else {}
+        return {"destinations": pack(destinations) if destinations.channels else None}
 
     def _queue_document(self) -> dict[str, Any]:
         with self._lock:

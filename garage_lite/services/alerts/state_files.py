@@ -30,6 +30,7 @@ class StateFile:
         self._path = f"{directory}/{name}"
         self._lock = threading.Lock()
         self._stored: bytes | None = None
+        self._loaded: dict[str, Any] = {}
         self._device: int | None = None
         self.is_behind = False
         """Whether the last attempt to save has failed."""
@@ -43,12 +44,16 @@ class StateFile:
             log.warning("%s can't be read and is ignored: %s", self._path, error)
             self._stored = b""
             return {}
-        return document if isinstance(document, dict) else {}
+        document = document if isinstance(document, dict) else {}
+        self._loaded = dict(document)
+        return document
 
     def save(self, current: Callable[[], dict[str, Any]]) -> None:
-        """Store `current()`, without its empty values."""
+        """Store `current()` without its empty values, and the loaded keys that it never had."""
         with self._lock:
-            document = {key: value for key, value in current().items() if value}
+            known = current()
+            self._loaded = {key: value for key, value in self._loaded.items() if key not in known}
+            document = self._loaded | {key: value for key, value in known.items() if value}
             content = json.dumps(document, sort_keys=True).encode() if document else None
             if content == self._stored and not self.is_behind:
                 return

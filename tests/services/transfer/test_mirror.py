@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import json
 import re
 import stat
 from base64 import b64encode
@@ -305,10 +306,12 @@ async def test_only_requested_runs_start_while_the_clock_is_not_trusted(p):
     await until_async(lambda: p.record.last_run != first)
 
 
-async def test_a_damaged_file_is_reported_and_can_be_removed(p):
+@pytest.mark.parametrize("change", [None, {"since_ms": None}, {"good_ms": "x"}])
+async def test_a_damaged_file_is_reported_and_can_be_removed(p, change):
     await p.add()
     await p.mirrors.stop()
-    (p.directory / "m.json").write_text("{")
+    file = p.directory / "m.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | change) if change else "{")
     await p.restart()
     assert [name for name, _ in p.mirrors.behind()] == ["m"]
     await p.mirrors.remove("m")

@@ -134,7 +134,9 @@ class JobStore(Generic[R]):
         for name, document in (active | ended).items():
             self._marks[name] = None
             try:
-                found[name] = unpack(self._kind, document)
+                if not isinstance(started(record := unpack(self._kind, document)), int):
+                    raise ValueError("its time is not a number")
+                found[name] = record
             except ValueError as error:
                 self.damaged[name] = error
         for name in active.keys() & ended.keys():

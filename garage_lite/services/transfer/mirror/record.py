@@ -77,7 +77,7 @@ class Run:
     report: Report = field(default_factory=Report)
 
 
-@stored("last_run")
+@stored("last_run", is_checked=True)
 @dataclass(slots=True)
 class MirrorRecord:
     settings: Settings

@@ -64,6 +64,8 @@ class NodeAccount:
         self._session_writes = TaskSet()
         self._password: str | None = None
         self.second_factor: SecondFactor | None = None
+        self._unknown: dict[str, object] = {}
+        """What a newer release has added to the file."""
         self._sessions = self._load(self._load_named())
         self._started_us = clock.monotonic_us()
         self._retry_at_s = 0
@@ -88,11 +90,11 @@ class NodeAccount:
             text = read_whole(self._files, path, _FILE_BYTES_MAX)
             if text is None:
                 return Sessions(named)
-            found = json.loads(text)
-            self._password = found["password"]
-            self.second_factor = found.get("secondFactor")
-            stored = [*unpack(list[LoginSession], found["sessions"]), *named]
-            remembered = set(found.get("remembered", ()))
+            self._unknown = found = {**json.loads(text)}
+            self._password = found.pop("password")
+            self.second_factor = found.pop("secondFactor", None)
+            stored = [*unpack(list[LoginSession], found.pop("sessions")), *named]
+            remembered = set(found.pop("remembered", ()))
             return Sessions(replace(each, is_remembered=each.id in remembered) for each in stored)
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise DataDirError(
@@ -146,6 +148,7 @@ class NodeAccount:
                 return
             await asyncio.to_thread(self._write, CODE_NAME, normalize_code(code))
             self._password = self.second_factor = None
+            self._unknown = {}  # It may be another way to log in.
             self._sessions.end_all()
             await self._save()
             await asyncio.to_thread(self._files.remove, f"{self.directory}/{RESET_NAME}")
@@ -333,7 +336,7 @@ class NodeAccount:
         had_named = await asyncio.to_thread(self._files.exists, path)
         if named or had_named:
             await asyncio.to_thread(self._write, SESSIONS_NAME, json.dumps(named))
-        kept: dict[str, object] = {"password": self._password, "sessions": self._sessions.as_json()}
+        kept = self._unknown | {"password": self._password, "sessions": self._sessions.as_json()}
         if self.second_factor is not None:
             kept["secondFactor"] = self.second_factor
         if remembered := self._sessions.remembered_ids():

@@ -35,10 +35,11 @@ async def test_a_start_finds_the_running_jobs_in_order_and_keeps_unknown_fields(
         "a": '{"started_ms": 2, "x": 1}',
         "b": '{"started_ms": 1}',
         "c": "[]",
+        "d": '{"started_ms": null}',
     }.items():
         (tmp_path / f"active/{name}.json").write_text(text)
     store = await loaded(tmp_path)
-    assert store.running() == [Example(1), Example(2)] and list(store.damaged) == ["c"]
+    assert store.running() == [Example(1), Example(2)] and sorted(store.damaged) == ["c", "d"]
     await store.finish("a", replace(store.records["a"], state=JobState.FAILED))
     await store.save("a", store.records["a"])  # A late checkpoint.
     await store.clean(with_damaged=True)

@@ -14,7 +14,7 @@ from garage_lite.core.ports import OpenMode
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.text.passwords import password_problem
-from garage_lite.web.console.auth.account import NodeAccount
+from garage_lite.web.console.auth.account import RESET_NAME, NodeAccount
 from garage_lite.web.console.auth.sessions import IDLE_SECONDS_MAX, SESSIONS_MAX, Sessions
 from garage_lite.web.console.auth.setup_code import normalize_code
 from tests.disks.faulty_files import FaultyFiles
@@ -33,6 +33,23 @@ class Box:
     def account(self) -> NodeAccount:
         slow_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
         return NodeAccount(self.files, WHERE, self.clock, self.entropy, lambda: slow_hash)
+
+
+async def test_the_file_keeps_a_newer_releases_field_until_a_reset() -> None:
+    box = Box()
+
+    def stored() -> dict[str, object]:
+        return json.loads(read_whole(box.files, f"{WHERE}/{ACCOUNT_NAME}"))
+
+    await box.account().claim("a long password")
+    replace_whole(box.files, WHERE, ACCOUNT_NAME, json.dumps(stored() | {"newer": 1}).encode())
+    account = box.account()
+    await account.set_password("another long password")
+    assert stored()["newer"] == 1
+    replace_whole(box.files, WHERE, RESET_NAME, b"AAAA-AAAA")
+    await account.apply_reset()
+    await account.claim("a third long password")
+    assert "newer" not in stored()
 
 
 async def test_the_first_password_needs_the_code_and_voids_it() -> None:
