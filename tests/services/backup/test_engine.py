@@ -55,7 +55,6 @@ def doctor(host):
     return examine_node(node, False).findings
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_a_second_run_copies_and_removes_only_what_changed(monkeypatch):
     monkeypatch.setattr(source_module, "PAGE_ROWS", 2)
@@ -87,7 +86,6 @@ async def test_long_values_are_stored_once_however_their_rows_change():
     assert await restored(host) == {**bodies, "twin": bodies["0"]}
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_an_encrypted_backup_shows_neither_names_nor_content():
     host, location = SimHost(), Location(FOLDER, "a passphrase", encrypt=True)
@@ -127,7 +125,6 @@ async def test_a_destination_that_went_back_is_refused_unless_forced():
         assert (await node.back_up()).generation.is_complete
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_a_node_that_went_back_in_time_reports_a_loss():
     host = await backed_up()
@@ -150,7 +147,6 @@ async def test_a_node_that_went_back_in_time_reports_a_loss():
     assert await restored(twin) == {**OBJECTS, "x": b"2222"}
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_blocks_are_held_for_as_long_as_the_run_takes():
     host = SimHost()
@@ -191,7 +187,6 @@ async def test_an_unfinished_write_may_lack_its_blocks():
     assert await restored(host) == {}
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_lost_blocks_are_named_and_displace_nothing():
     host = await backed_up()
@@ -233,7 +228,6 @@ async def test_damaged_metadata_does_not_displace_a_complete_backup():
     assert await restored(host, last_complete=True) == OBJECTS
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_metadata_that_parity_restores_gives_a_complete_backup():
     host = await backed_up()
@@ -246,7 +240,6 @@ async def test_metadata_that_parity_restores_gives_a_complete_backup():
     assert await restored(host) == OBJECTS
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("harm", ["flip", "truncate", "remove", "bad sector"])
 @simulated
 async def test_damage_to_any_file_is_found_and_repaired(harm):
@@ -274,7 +267,6 @@ async def test_damage_to_any_file_is_found_and_repaired(harm):
         assert await restored(host) == OBJECTS
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_one_copy_of_the_index_is_enough_and_a_run_rebuilds_both():
     host = await backed_up()
@@ -364,7 +356,6 @@ async def test_a_node_that_lost_its_metadata_does_not_replace_its_backup():
             await node.back_up()
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("failure", [errno.ENOSPC, errno.EIO])
 @simulated
 async def test_a_failed_write_keeps_the_backup_and_the_next_run_continues(failure, monkeypatch):
@@ -444,7 +435,6 @@ async def test_a_stopped_node_is_backed_up_without_being_changed():
 # --- the schedule
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
     host = SimHost()
@@ -482,7 +472,6 @@ async def test_the_schedule_runs_reports_failures_and_survives_a_restart():
         assert node.service.record.destinations == ()
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_backup():
     host = SimHost()
@@ -512,7 +501,6 @@ async def test_the_schedule_of_a_node_that_went_back_in_time_keeps_the_newer_bac
         assert newest.is_complete and newest.summary.objects == 1 and newer in older
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_schedule_continues_after_a_restore_and_starts_at_once_on_a_new_disk():
     host = SimHost()
@@ -604,7 +592,6 @@ async def test_the_metadata_of_a_cluster_member_is_refused_under_a_new_key():
     assert ("node key", "damage") in doctor(host).counts
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("end", ["time", "full disk"])
 @simulated
 async def test_a_snapshot_holds_blocks_across_a_restart(end, monkeypatch):

@@ -73,7 +73,6 @@ async def check_kept_until_accepted(host, is_running, expected):
     assert await restored(host) == current
 
 
-@pytest.mark.tier("medium")
 @either_state
 @pytest.mark.parametrize("kind", [LossKind.ROWS_LOST, LossKind.DAMAGED_WAL])
 @simulated
@@ -104,7 +103,6 @@ async def gone_back_to_a_snapshot():
     return host
 
 
-@pytest.mark.tier("medium")
 @either_state
 @simulated
 async def test_an_older_snapshot(is_running):
@@ -121,7 +119,6 @@ async def test_a_loss_that_is_accepted_before_the_next_run_is_not_raised_again()
     assert (await back_up(host, True)).generation.is_complete
 
 
-@pytest.mark.tier("medium")
 @either_state
 @simulated
 async def test_an_older_backup_although_the_node_has_written_much_since(is_running):
@@ -139,7 +136,6 @@ async def test_an_older_backup_although_the_node_has_written_much_since(is_runni
     await check_kept_until_accepted(other, is_running, {**OBJECTS, "later": content(5)})
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_restoring_the_incomplete_backup_brings_its_loss_along():
     host = await backed_up()
@@ -150,7 +146,6 @@ async def test_restoring_the_incomplete_backup_brings_its_loss_along():
     await check_kept_until_accepted(other, True, OBJECTS)
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_restoring_the_complete_backup_does_not_cost_the_newer_incomplete_one():
     host = await backed_up()
@@ -266,7 +261,6 @@ async def test_a_rescue_copy_changes_nothing_of_the_node_that_is_set_up(is_appli
         await restore(host, LOCATION, wanted, ignore)
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_node_reports_damage_that_the_command_has_found():
     host = await backed_up()
@@ -323,7 +317,6 @@ async def test_incomplete_runs_are_soon_not_retried_until_the_loss_is_accepted(m
     ],
     ids=["only a friend's", "not all named", "also own", "unknown"],
 )
-@pytest.mark.tier("medium")
 @simulated
 async def test_blocks_that_only_a_friend_misses_leave_the_hosts_backup_complete(
     is_running, names, count, is_complete

@@ -44,7 +44,6 @@ async def test_a_restored_node_has_its_objects_key_and_settings():
     assert not [name for name in host.files.names("/node/meta") if "backup-snapshot" in name]
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_every_kind_of_data_comes_back_and_can_be_deleted_again():
     host = SimHost()
@@ -72,7 +71,6 @@ async def test_every_kind_of_data_comes_back_and_can_be_deleted_again():
     assert doctor(other).reported == []
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_store_continues_where_the_backup_was_made():
     host = await backed_up()
@@ -122,7 +120,6 @@ async def test_a_damaged_backup_changes_nothing_unless_a_partial_restore_is_want
     assert [each.where for each in doctor(other).reported] == ["photos/a"]
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_without_its_metadata_a_generation_is_not_restored():
     other = (await backed_up()).new_machine()
@@ -161,7 +158,6 @@ async def offsite_backup():
     yield SimHost(seed=1), place, location
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_an_offsite_backup_is_downloaded_once_even_if_the_restore_is_repeated():
     async with offsite_backup() as (other, place, location):
@@ -181,7 +177,6 @@ async def test_an_offsite_backup_is_downloaded_once_even_if_the_restore_is_repea
         assert await other.objects() == {f"big{n}": content(n, 100) for n in range(2)}
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_an_offsite_backup_with_a_missing_file_changes_nothing():
     async with offsite_backup() as (other, place, location):
@@ -192,7 +187,6 @@ async def test_an_offsite_backup_with_a_missing_file_changes_nothing():
         assert (await other.restore(path=location, partial=True)).missing_blocks == 100
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_the_blocks_of_an_abandoned_restore_are_freed():
     host = await backed_up()

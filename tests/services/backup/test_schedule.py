@@ -93,7 +93,6 @@ async def test_a_sample_alerts_missing_data_and_a_lost_generation_only_once(monk
         assert len(alerted) == 1 and None not in alerted
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_a_destination_that_was_rolled_back_or_emptied_fails_until_it_is_forced():
     host, box = SimHost(), Box()
@@ -135,7 +134,6 @@ async def test_a_restore_of_the_first_backup_shows_that_its_passphrase_and_key_a
         assert key.record.used and key.record.saved
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_a_generated_passphrase_is_unconfirmed_until_it_is_typed_back():
     host = SimHost()

@@ -30,7 +30,6 @@ async def chunks(*pieces):
         yield piece
 
 
-@pytest.mark.tier("medium")
 async def test_files_are_written_read_listed_and_removed(pair, monkeypatch):
     monkeypatch.setattr(hosting, "PAGE_FILES", 2)
     backend, large = pair[1].backend(), os.urandom(8 * MIB + 5)
@@ -66,7 +65,6 @@ async def test_old_versions_are_locked_and_count_against_the_space(new_box):
     await backend.write("b", [bytes(4 * MIB)])
 
 
-@pytest.mark.tier("medium")
 async def test_packs_leave_room_for_the_roots(new_box):
     host, guest = await new_box(), await new_box()
     await guest.friends.add(await host.invite(space=2_048_000), "host", 0)

@@ -92,7 +92,6 @@ async def test_a_recovery_sees_the_backup_as_it_was(pair, attack):
     assert await recovered(code) == (files, attack is not damage_only_packs)
 
 
-@pytest.mark.tier("medium")
 async def test_a_time_selects_the_state_before_a_valid_but_useless_backup(pair):
     backend, keys = pair[1].backend(), new_keys()
     files = await back_up(backend, keys)
@@ -134,7 +133,6 @@ async def test_a_wrong_passphrase_gets_the_root_that_says_so(pair):
     assert (await recovered(pair[1].friends.recovery_code("host"), "wrong"))[0] == files
 
 
-@pytest.mark.tier("medium")
 async def test_a_host_behind_nat_dials_the_recovery(new_box):
     host, guest = await new_box(is_reachable=False), await new_box()
     await host.friends.add(await guest.invite("host", 0), "guest", SPACE)
@@ -167,7 +165,6 @@ async def test_a_thief_who_keeps_connecting_does_not_end_a_restore():
     assert not owner.closed.done() and len(links.links) == link.LINKS_MAX
 
 
-@pytest.mark.tier("medium")
 async def test_a_new_passphrase_opens_earlier_states_and_an_old_one_no_later_ones(pair):
     _, guest = pair
     backend, old = guest.backend(), new_keys()
@@ -226,7 +223,6 @@ async def test_a_carried_folder_is_imported_without_its_links_and_other_files(pa
 
 
 @pytest.mark.parametrize("end", ["cancel", "restart", "power cut", "bug"])
-@pytest.mark.tier("medium")
 async def test_an_import_that_breaks_off_is_not_shown_as_complete(new_box, tmp_path, end):
     async def content(path):
         begun.set()
@@ -252,7 +248,6 @@ async def test_an_import_that_breaks_off_is_not_shown_as_complete(new_box, tmp_p
     assert ("internal error" if end == "bug" else "stopped") in report.error
 
 
-@pytest.mark.tier("medium")
 async def test_a_report_lasts_a_week_and_ends_with_the_friendship(new_box, tmp_path):
     async def after_restart():
         await host.stop()

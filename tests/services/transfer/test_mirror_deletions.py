@@ -47,7 +47,6 @@ def stores_as(p, monkeypatch):
     return set_rule
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("prefix", ["", "box/"])
 @pytest.mark.parametrize("server", SERVERS)
 async def test_renamed_copies_stay_and_deletions_still_propagate(p, stores_as, server, prefix):

@@ -57,7 +57,6 @@ async def behind(p, mock):
     return mock
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     ("host", "typed", "location"),
     [

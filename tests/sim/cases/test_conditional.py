@@ -36,7 +36,6 @@ from tests.sim.harness.cluster import Cluster
 RACERS = {"inline": (50, 100), "blocks": (12, 10_000)}
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", RACERS)
 @pytest.mark.parametrize("bucket", [BUCKET, VERSIONED], ids=["off", "versioned"])
 def test_of_many_racers_one_wins_and_is_read_everywhere(bucket: Bucket, size: str) -> None:
@@ -92,7 +91,6 @@ def test_what_they_cost() -> None:
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 def test_compare_and_set_loses_no_update() -> None:
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"0")
@@ -139,7 +137,6 @@ def test_racers_beside_plain_writes_and_deletes() -> None:
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 def test_one_frozen_node_delays_nothing_beyond_a_deadline() -> None:
     async def test(cluster: Cluster) -> None:
         cluster.freeze(2)

@@ -64,7 +64,6 @@ def test_i38_what_comes_last_wins_over_a_clock_that_is_ahead(last: str, size: st
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("wrong", [(0,), (0, 1, 2)], ids=["one", "all"])
 def test_clocks_that_were_a_day_ahead_for_a_moment_stop_nobody(wrong: tuple[int, ...]) -> None:
     async def test(cluster: Cluster) -> None:
@@ -114,7 +113,6 @@ def test_nothing_hangs_while_two_of_three_nodes_do() -> None:
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("size", SIZES)
 def test_i37_a_failed_overwrite_leaves_what_was_there(size: str) -> None:
     """The coordinator is isolated when the write fails, whatever state its own copy is left in."""
@@ -158,7 +156,6 @@ def test_i41_a_deleted_key_is_listed_by_no_two_nodes_of_three() -> None:
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 def test_i15_one_silent_node_makes_nobody_wait() -> None:
     """Each operation runs while a node that would be queried first is frozen."""
 

@@ -103,7 +103,6 @@ def test_a_writer_without_the_block_offers_nothing(monkeypatch: pytest.MonkeyPat
     run_on(test)
 
 
-@pytest.mark.tier("medium")
 def test_what_was_read_stays_although_its_writer_never_heard_of_its_block() -> None:
     async def test(cluster: Cluster) -> None:
         await put(cluster, 0, b"old", None)
@@ -145,7 +144,6 @@ async def refusal_of(cluster: Cluster, keys: object) -> str:
     return str(refused.value)
 
 
-@pytest.mark.tier("medium")
 def test_offers_that_wait_are_bounded_in_number_and_time() -> None:
     async def test(cluster: Cluster) -> None:
         for _ in range(2):

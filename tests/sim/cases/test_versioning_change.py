@@ -153,7 +153,6 @@ def test_also_where_the_writer_and_its_replica_missed_the_change(verb: Verb) -> 
     play(act)
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("verb", [put_small, put_big, delete])
 def test_what_is_suspended_meanwhile_takes_the_null_version_alone(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
@@ -226,7 +225,6 @@ def test_no_version_is_lost_by_writes_that_know_an_older_versioning(seed: int) -
     play(act, seed=seed)
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("verb", [put_small, delete])
 def test_an_interrupted_change_is_finished_by_the_node_that_finds_it(verb: Verb) -> None:
     async def act(scene: Scene) -> None:
@@ -348,7 +346,6 @@ def test_a_conditional_write_that_meets_the_change_takes_effect_once(
     play(act)
 
 
-@pytest.mark.tier("medium")
 def test_enabling_waits_for_a_replica_whose_digest_takes_long(monkeypatch) -> None:
     async def act(scene: Scene) -> None:
         read, now = RowDigests._read, asyncio.get_running_loop().time

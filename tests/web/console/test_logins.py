@@ -23,7 +23,6 @@ def test_codes_are_those_of_rfc_6238_and_survive_a_clock_that_was_ahead():
     assert after_use(factor, "287082", 59 + 60) is None
 
 
-@pytest.mark.tier("medium")
 def test_a_link_works_once_also_as_it_is_pasted(node):
     url = node.cli("account", "create", "Zoé O’Hara").split()[-1]
     path = url.removeprefix(f"http://127.0.0.1:{node.admin_port}")
@@ -48,7 +47,6 @@ def test_an_invalid_name_is_refused(node, name):
         node.asked("CreateAccount", {"name": name})
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize(("name", "password"), [("tom", PASSWORD), ("admin", NODE_PASSWORD)])
 def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password):
     first, second = Visitor(node), Visitor(node, f"127.0.2.{len(name)}")
@@ -80,7 +78,6 @@ def test_a_second_factor_is_needed_and_each_code_works_once(node, name, password
     assert Visitor(node).log_in(name, password).status == 303
 
 
-@pytest.mark.tier("medium")
 def test_replacing_a_factor_needs_its_code_and_ends_the_other_logins(node):
     own, other, begun = new_member(node, "mover"), Visitor(node), Visitor(node)
     own.address = "127.0.4.1"
@@ -123,7 +120,6 @@ def test_ending_the_logins_does_not_undo_a_concurrent_change_of_the_password():
     assert account.with_settings(30, second_factor={"secret": "A"}).login_stamp == 10
 
 
-@pytest.mark.tier("medium")
 def test_guessing_is_limited_by_address_and_by_account(node):
     owner, _ = new_member(node, "target"), new_member(node, "guesser")
     for address in ("127.0.3.1", "127.0.3.2"):
@@ -163,7 +159,6 @@ def test_admin_can_remove_the_only_named_administrator(node, operation):
         node.asked(operation, fields | {"name": "admin"})
 
 
-@pytest.mark.tier("medium")
 def test_while_admin_has_no_password_the_last_administrator_can_only_be_disabled(node):
     remove_administrators(node)
     boss, disable = new_member(node, "boss", administrator=True), {"name": "Boss", "disabled": True}
@@ -186,7 +181,6 @@ def test_while_admin_has_no_password_the_last_administrator_can_only_be_disabled
         node.claim()
 
 
-@pytest.mark.tier("medium")
 def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):
     key = new_member(node, "kept").ask("POST", "/v2/CreateKey", {})
     node.cli("backup", "create", str(tmp_path / "backup"), timeout=120)
@@ -198,7 +192,6 @@ def test_a_restored_backup_has_the_accounts_and_their_keys(node, tmp_path):
         assert visitor.ask("GET", "/v2/ListKeysInfo")[0]["accessKeyId"] == key["accessKeyId"]
 
 
-@pytest.mark.tier("medium")
 def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):
     node.asked("CreateAccount", {"name": "chief", "administrator": True})
     scope = ["CreateAccount", "ResetAccount", "CreateKey"]
@@ -211,7 +204,6 @@ def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):
             node.asked(operation, fields)
 
 
-@pytest.mark.tier("medium")
 def test_resetting_the_nodes_password_removes_its_second_factor_and_keeps_members(node):
     admin, member = Visitor(node), new_member(node, "stays")
     admin.log_in("", NODE_PASSWORD)

@@ -235,7 +235,6 @@ def test_a_deny_holds_in_archives_copies_and_links(home, node):
     assert re.search(r"eve +\(whole bucket\)", node.cli("bucket", "info", "hidden"))
 
 
-@pytest.mark.tier("medium")
 def test_a_search_and_the_bin_hide_what_a_member_may_not_list(node, home):
     made = node.asked("CreateBucket", {"globalAlias": "searched"})["id"]
     node.asked("SetBucketVersioning", {"bucketId": made, "enabled": True})

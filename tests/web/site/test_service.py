@@ -116,7 +116,6 @@ async def test_ranges(w: SiteWorld) -> None:
     assert (await w.visit("/data", method="HEAD", Range="bytes=0-1")).status == 200
 
 
-@pytest.mark.tier("medium")
 async def test_a_part_only_of_what_the_client_has_the_rest_of(w: SiteWorld) -> None:
     whole = (await w.visit("/data")).headers
     for good in (whole["etag"], whole["last-modified"]):
@@ -322,7 +321,6 @@ async def test_names_of_a_key_are_no_domains(w: SiteWorld) -> None:
     assert (await w.visit("/", host="mine.example.net")).status == 404
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "head",
     [
@@ -350,7 +348,6 @@ async def test_a_target_with_the_same_host(w: SiteWorld) -> None:
     assert (await w.send(sent)).body == PAGES["index.html"]
 
 
-@pytest.mark.tier("medium")
 async def test_a_node_without_a_layout(w: SiteWorld) -> None:
     service = SiteService(replace(w.sites, has_layout=lambda: False))
     listener = await listen(service, ["127.0.0.1:0"])
@@ -359,7 +356,6 @@ async def test_a_node_without_a_layout(w: SiteWorld) -> None:
     await listener.stop(1)
 
 
-@pytest.mark.tier("medium")
 async def test_unix_sockets(w: SiteWorld, tmp_path: Path) -> None:
     path = tmp_path / "web.sock"
     listener = await listen(SiteService(w.sites), [str(path)], unix_mode=UNIX_SOCKET_MODE)

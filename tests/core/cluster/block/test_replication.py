@@ -32,7 +32,6 @@ A = noise(1, 100_000)
 TEXT = b"what compresses well and is sent so\n" * 3000
 
 
-@pytest.mark.tier("medium")
 def test_a_block_is_at_a_quorum_when_it_is_acknowledged_and_at_all_soon_after() -> None:
     async def scenario() -> None:
         async with block_cluster() as w:
@@ -154,7 +153,6 @@ def test_a_dead_node_changes_nothing_and_two_are_too_many() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_frozen_node_makes_no_put_slower_and_holds_no_memory() -> None:
     async def scenario() -> None:
         async with block_cluster(delay=0.01) as w:
@@ -170,7 +168,6 @@ def test_a_frozen_node_makes_no_put_slower_and_holds_no_memory() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_node_that_was_given_up_is_told_and_fetches_the_block_itself() -> None:
     async def scenario() -> None:
         async with block_cluster(delay=0.01) as w:
@@ -219,7 +216,6 @@ def test_a_block_that_differs_from_its_announcement_is_not_stored(
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "payload",
     [
@@ -298,7 +294,6 @@ def test_of_equally_near_nodes_each_block_has_one_that_all_ask() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_read_does_not_wait_for_a_frozen_node() -> None:
     async def scenario(frozen: int) -> None:
         async with block_cluster(spare=1, delay=0.02) as w:
@@ -404,7 +399,6 @@ def test_a_reference_waits_for_the_end_of_a_deletion() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_nothing_is_left_of_what_was_forgotten() -> None:
     async def scenario() -> None:
         async with block_cluster() as w:
@@ -417,7 +411,6 @@ def test_nothing_is_left_of_what_was_forgotten() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_file_stays_nowhere_where_a_failing_disk_took_its_reference() -> None:
     async def scenario() -> None:
         async with block_cluster() as w:

@@ -42,7 +42,6 @@ def copy(files: SimFiles) -> SimFiles:
     return SimFiles(files.disk.copy(), files.capacity)
 
 
-@pytest.mark.tier("medium")
 def test_i13_an_emptied_node_is_asked_nothing_until_its_peers_have_given_it_all() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
@@ -116,7 +115,6 @@ def test_a_peer_that_hangs_keeps_nobody_from_what_another_says(
     run(main())
 
 
-@pytest.mark.tier("medium")
 def test_a_recovery_goes_on_after_a_restart() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
@@ -143,7 +141,6 @@ def test_a_recovery_goes_on_after_a_restart() -> None:
     run(main())
 
 
-@pytest.mark.tier("medium")
 def test_i27_a_node_restored_from_an_older_state_brings_nothing_deleted_back() -> None:
     """The tombstone was collected in the meantime, so no record of the deletion remains."""
 
@@ -231,7 +228,6 @@ def test_a_recovery_that_begins_between_two_rounds_does_not_wait_for_the_next():
     run(main())
 
 
-@pytest.mark.tier("medium")
 def test_a_late_report_of_a_lost_store_does_not_begin_a_second_recovery():
     """A peer's hello can cross the message that confirms the loss."""
 
@@ -296,7 +292,6 @@ def test_a_node_alone_and_one_of_copies_of_one_never_recover() -> None:
     run(main())
 
 
-@pytest.mark.tier("medium")
 def test_a_node_whose_metadata_rots_gets_its_rows_from_its_peers() -> None:
     async def main() -> None:
         async with Syncing(3) as w:

@@ -29,7 +29,6 @@ async def folders(w: Replicas, reader: int, delimiter: bytes = b"/") -> list[byt
     return page.prefixes
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_many_folders_are_one_question_to_one_other_node() -> None:
     async with Replicas(3) as w:
@@ -114,7 +113,6 @@ async def test_many_folders_of_uploads_are_one_question_to_one_other_node() -> N
         assert (cost.round_trips, len(cost.calls)) == (1.0, 1)
 
 
-@pytest.mark.tier("medium")
 @simulated
 async def test_pages_of_uploads_with_folders_are_those_of_a_node_alone() -> None:
     rng = Random(5)

@@ -155,7 +155,6 @@ def test_damage_is_healed_from_a_peer_or_named(fault):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("fault", ["bad sector", "corruption"])
 def test_damaged_single_files(fault):
     async def scenario():
@@ -192,7 +191,6 @@ def test_bad_areas_come_last_and_are_read_a_few_times():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("helper", ["peer", "backup"])
 def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
     async def scenario():
@@ -213,7 +211,6 @@ def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize(
     "disk, fault, words",
     [
@@ -260,7 +257,6 @@ def test_a_disk_that_is_gone_for_good():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_configured", [True, False])
 def test_the_old_files_are_used_again_if_the_new_disk_is_lost(is_configured):
     async def scenario():
@@ -280,7 +276,6 @@ def test_the_old_files_are_used_again_if_the_new_disk_is_lost(is_configured):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("is_canceled", [False, True])
 def test_deleted_blocks_do_not_return_from_the_old_files(is_canceled):
     async def scenario():
@@ -329,7 +324,6 @@ def test_it_resumes_without_copying_again_and_counts_nothing_twice():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_disk_can_be_emptied_back_after_a_cancellation():
     async def scenario():
         box = await Box.open(await filled())
@@ -345,7 +339,6 @@ def test_a_disk_can_be_emptied_back_after_a_cancellation():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_torn_pack_on_a_disk_that_is_being_emptied_is_indexed_and_moved():
     async def scenario():
         box = await Box.open(await filled(), OLD)
@@ -364,7 +357,6 @@ def test_a_torn_pack_on_a_disk_that_is_being_emptied_is_indexed_and_moved():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_the_old_disk_is_kept_and_copied_again_if_the_new_one_is_lost_before_the_end():
     async def scenario():
         box = await Box.open(await filled(), {**BOTH, "/third": 1})
@@ -419,7 +411,6 @@ def test_an_emptied_disk_supplies_what_was_lost_with_the_new_one(is_listed):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_disk_that_was_given_up_is_used_when_it_turns_up():
     async def scenario():
         box = await Box.open(await filled())
@@ -435,7 +426,6 @@ def test_a_disk_that_was_given_up_is_used_when_it_turns_up():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("ending", ["returns", "is given up", "returns without its packs"])
 def test_an_emptied_disk_is_used_again_while_the_new_one_is_missing(ending):
     async def scenario():
@@ -460,7 +450,6 @@ def test_an_emptied_disk_is_used_again_while_the_new_one_is_missing(ending):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_old_files_replace_damaged_blocks_before_they_are_removed():
     async def scenario():
         box = await replaced()
@@ -484,7 +473,6 @@ def test_an_emptied_disk_that_is_listed_alone_is_used():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_the_old_files_are_read_while_the_new_disk_is_missing():
     async def scenario():
         box = await Box.open(await filled())

@@ -69,7 +69,6 @@ async def with_small_packs(count):
 # --- merging
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("count", [SMALL_PACKS_MIN - 1, SMALL_PACKS_MIN, 12])
 def test_small_packs_are_merged_once(count):
     async def scenario():
@@ -88,7 +87,6 @@ def test_small_packs_are_merged_once(count):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_small_packs_without_a_request_are_found_after_a_start(monkeypatch):
     """Release ee5fa55e left them so."""
 
@@ -105,7 +103,6 @@ def test_small_packs_without_a_request_are_found_after_a_start(monkeypatch):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("steps_before", range(0, 24, 3))
 def test_a_hold_stops_merging(steps_before):
     async def scenario():
@@ -156,7 +153,6 @@ def test_a_record_on_a_bad_sector_stays_until_it_is_not_needed(ending):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_pack_that_keeps_failing_is_tried_ever_more_rarely():
     async def scenario():
         node, worker = await with_garbage()
@@ -196,7 +192,6 @@ async def lose_rows(node, contents, tables):
 
 @pytest.mark.parametrize("tables", ["record", "both"])
 @pytest.mark.parametrize("lost", [KEPT[:1], KEPT[2:4], KEPT[-1:], KEPT], ids=len)
-@pytest.mark.tier("medium")
 def test_a_referenced_block_survives_the_loss_of_its_index_rows(tables, lost):
     async def scenario():
         node, worker = await with_garbage()

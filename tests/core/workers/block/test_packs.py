@@ -131,7 +131,6 @@ def test_the_blocks_of_a_lost_pack_are_fetched_again():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("steps_before", range(5))
 @pytest.mark.parametrize(("make", "contents"), [(with_garbage, KEPT), (unconverted, CONTENTS)])
 def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):
@@ -154,7 +153,6 @@ def test_an_unmounted_disk_loses_no_block(make, contents, steps_before):
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_read_only_directory_is_not_changed():
     async def scenario():
         node, _ = await with_garbage()
@@ -183,7 +181,6 @@ def test_a_read_only_directory_is_not_changed():
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_conversion_is_paced_and_continues_after_a_restart():
     async def scenario():
         node, worker = await unconverted()

@@ -143,7 +143,6 @@ def test_a_corrupt_block_is_healed_from_a_peer() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_a_look_asked_for_while_the_block_is_looked_at_is_not_lost() -> None:
     """During a slow fetch, the reference is deleted and the block is queued again."""
 
@@ -214,7 +213,6 @@ def test_a_deletion_that_fails_is_tried_again(block_format) -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_whatever_happens_in_whatever_order_ends_well() -> None:
     """Clients concurrently add and delete references and request resyncs while workers run."""
 
@@ -441,7 +439,6 @@ def test_the_runner_wakes_for_what_falls_due() -> None:
     run(scenario())
 
 
-@pytest.mark.tier("medium")
 def test_it_tells_how_long_what_is_due_will_take() -> None:
     async def scenario() -> None:
         node = await Node.open()
