@@ -94,7 +94,7 @@ def unpack(kind: type[R], data: Any) -> R:
     """Return the record, or the list or dict of records. Raises ValueError if `data` is damaged."""
     try:
         found: R = _unpack(kind, data, is_checked=False)
-    except (TypeError, LookupError, AttributeError, InvalidArgument) as error:
+    except (TypeError, LookupError, AttributeError, OverflowError, InvalidArgument) as error:
         raise ValueError(f"it has unexpected fields: {error}") from error
     return found
 

@@ -111,7 +111,12 @@ def check_tables(data):
 
 
 TARGETS = {
-    "backup-root": Target(check_root, [root, retention, format1], _root_seeds()),
+    "backup-root": Target(
+        check_root,
+        [root, retention, format1],
+        _root_seeds(),
+        regressions=[_root_seeds()[1].replace(b'"block_bytes": 6', b'"block_bytes": 1e999')],
+    ),
     "backup-packs": Target(
         check_pack,
         [pack, blobs, block_format],

@@ -128,7 +128,9 @@ def decode_index(data: bytes) -> Root | None:
         return None
     try:
         generations = tuple(map(_generation, json.loads(body)))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError, BackupDamaged):
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError, OverflowError):
+        return None
+    except BackupDamaged:
         return None
     is_valid = all(map(is_valid_generation, generations))
     return Root("", 0, owner, ONLY_THE_LAST, generations) if is_valid else None
