@@ -106,7 +106,7 @@ def store_everything(family):
     for old, new in (("Album/", "Trip"), ("Safe/", "Kept")):
         assert family.ada.ended(family.rename(old, new))["state"] == "finished"
     family.rename("Half/", "Whole")
-    until(lambda: [key for key, _ in family.versions()].count("Half/a") == 0)
+    until(lambda: b"Half/a" not in family.call("GET", "/versioned", query={"versions": ""}).body)
     family.put("Album/a.jpg", CONTENTS[-1])
     for key in ("Album/private", "Safe/private", "ab/private"):
         family.put(key)
