@@ -138,6 +138,7 @@ def _keep_selection(config: pytest.Config, items: list[pytest.Item]) -> None:
     if stale := expected.difference(*matches.values()):
         raise pytest.UsageError(f"renamed or removed: update tests/tiers.py: {sorted(stale)}")
     kept = {item for item in items if matches[item] or _tier_of(item) in tiers.WHOLE_IN_CI}
+    kept -= {item for item in kept if tiers.is_left_out(item.nodeid)}
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
 

@@ -202,7 +202,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
 }
 
 WHOLE_IN_CI: Final = ("mutants", "packages", "medium")
-"""The parts of which CI runs every test."""
+"""The parts of which CI runs every test that is not in LEFT_OUT."""
 
 _SELECTED_WORKLOADS: Final = (
     "calm",
@@ -318,9 +318,12 @@ LEFT_OUT: Final = (
     rf"tests/release/test_stored_backups\.py::test_(friends_are_updated|a_loss){_BETWEEN}",
     rf"tests/services/backup/test_released_data\.py::{_BETWEEN}",
     r"tests/release/test_stored_absence\.py::.*(before_the_others.*|-False\])",
+    r"tests/packaging/test_container\.py::test_\w+\[(?!defaults|compose|volume|Bitnami).*",
+    r"tests/packaging/test_container\.py::test_roots_volume.*",
 )
-"""Patterns of the cases in SELECTION that CI has no time for. It runs the same tests with the first
-and the last release, and reads a single node's data and the backups of every release."""
+"""Patterns of the cases in SELECTION and WHOLE_IN_CI that CI has no time for. It runs the same
+tests with the first and the last release, and reads a single node's data and the backups of every
+release. Of the container's variants, it runs the usual ones."""
 
 LONG_PARTS: Final = tuple(name for name in RULES if name not in (STANDARD, SMALL_BOARD))
 
@@ -353,9 +356,13 @@ def selection_in(file: str) -> set[str]:
     return {e for e in SELECTION if PurePosixPath(file).is_relative_to(e.partition("::")[0])}
 
 
+def is_left_out(test: str) -> bool:
+    return any(re.fullmatch(pattern, test) for pattern in LEFT_OUT)
+
+
 def selection_of(test: str) -> set[str]:
     """The entries of SELECTION that include the test with this pytest id."""
-    if any(re.fullmatch(pattern, test) for pattern in LEFT_OUT):
+    if is_left_out(test):
         return set()
     return {e for e in SELECTION if test == e or test.startswith((f"{e}/", f"{e}::", f"{e}["))}
 
