@@ -23,7 +23,7 @@ import asyncio
 from garage_lite.core.workers.folders.tasks import Transfer
 act = Transfer._act
 async def held(self, entry, is_repeat):
-    if entry.key == b"Half/b":
+    if entry.key.startswith(b"Half/") and entry.key != b"Half/a":
         await asyncio.Event().wait()
     await act(self, entry, is_repeat)
 Transfer._act = held
