@@ -172,9 +172,7 @@ def ensure_venv(*, for_tests: bool = False) -> Path:
         stamp.unlink(missing_ok=True)
     _ensure_pip(VENV)
     say("installing Python packages")
-    # The tests import only a small part of their packages, and compiling all takes half a minute.
-    options = ("--require-hashes", *["--no-compile"] * for_tests)
-    _pip_install(VENV, *options, "-r", LOCK / "editable.txt", "-r", LOCK / f"{name}.txt")
+    _pip_install(VENV, "--require-hashes", "-r", LOCK / "editable.txt", "-r", LOCK / f"{name}.txt")
     _pip_install(VENV, "--no-build-isolation", "-e", ROOT)
     stamps[0].write_text(fingerprint)
     return python
