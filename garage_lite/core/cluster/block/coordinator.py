@@ -281,6 +281,12 @@ class BlockCoordinator:
         """Like `get`, but in the stored form and at background priority."""
         return await self._read(block, self.store.files.get_stored, self.fetcher.fetch, True)
 
+    async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
+        """Return those of up to 1,024 blocks that neither this node nor a peer that answers has on
+        an available disk. Raises StorageFailed."""
+        elsewhere = [block for block in blocks if not await self.store.files.confirm(block)]
+        return await self.fetcher.not_at_peers(elsewhere)
+
     async def _read(
         self, block: BlockHash, local: _LocalRead[T], fetch: _Fetch[T], wait_if_slow: bool
     ) -> T:

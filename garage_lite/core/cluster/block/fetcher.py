@@ -140,6 +140,19 @@ class BlockFetcher:
                 return False
         return True
 
+    async def not_at_peers(self, blocks: list[BlockHash]) -> list[BlockHash]:
+        """Return those of up to BLOCKS_PER_REQUEST_MAX blocks that no peer says it has."""
+        for node in sorted(self._cluster.peers.connected(), key=self._cluster.round_trip):
+            if not blocks:
+                break
+            try:
+                reply = await self._cluster.call(node, HAS, blocks, priority=BACKGROUND)
+            except NodeError as error:
+                log.debug("node %s tells no blocks: %s", node.hex()[:16], error.message)
+            else:
+                blocks = [one for one, has in zip(blocks, reply.payload, strict=True) if not has]
+        return blocks
+
     async def close(self) -> None:
         await self._cleanup_tasks.cancel()
 

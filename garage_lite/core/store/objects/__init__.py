@@ -18,6 +18,7 @@ one_block_cluster  the short path of a cluster
 writer          writing a byte stream as blocks
 hashing         hashing a batch of blocks on several cores
 reader          reading a byte range from blocks
+presence        whether a version's rows and blocks are there
 checksums       MD5 and S3's additional checksums
 sse_c           encryption with customer-provided keys
 sse_s3          encryption with keys that the cluster keeps, and a bucket's default
