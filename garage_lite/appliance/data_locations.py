@@ -98,6 +98,7 @@ def write_and_read(files: Files, path: str, content: bytes, clock: Clock) -> int
     file = files.open(probe_path, OpenMode.CREATE)
     try:
         speed = _measure_write_speed(file, content, clock)
+        files.uncache(probe_path)
         return speed if file.read_at(0, len(content)) == content else None
     finally:
         file.close()

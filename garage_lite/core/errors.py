@@ -372,6 +372,10 @@ class DiskIoFailed(StorageFailed):
     """A disk has reported an error, which may pass."""
 
 
+class NotReadBack(StorageFailed):
+    """A disk has accepted a copy, and then returned an error or other bytes for it."""
+
+
 class DamagedRow(StorageFailed):
     """This row can't be read because a metadata block is damaged."""
 

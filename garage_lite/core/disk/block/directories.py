@@ -59,10 +59,11 @@ from garage_lite.core.disk.monitor import (
     SmallState,
 )
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.errors import DataDirError, DiskFull, DiskUnavailable, NodeError
+from garage_lite.core.errors import DataDirError, DiskFull, DiskUnavailable, NodeError, NotReadBack
 from garage_lite.core.health.disks import MAY_TAKE_WRITES, Cause, DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
+from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
 
@@ -184,6 +185,15 @@ class BlockDirectory:
 
     def full_error(self) -> DiskFull:
         return DiskFull(f"disk full: {self.path} has only its reserved space left")
+
+    def not_read_back(self) -> NotReadBack:
+        """Mark the disk as failing, and return the error for a copy that it has not kept."""
+        self.disk.note(DiskEvent.READ_FAILED, coded("disk.lost_copy", "a copy can't be read back"))
+        text = (
+            "The new disk, {path}, is faulty: what was copied to it can't be read back. The old"
+            " disk still has that data. Check the new disk's cable, or replace it."
+        )
+        return NotReadBack(coded("disk.job.not_read_back", text, path=self.path))
 
     def check_room(self, size: int) -> None:
         """Raise DiskUnavailable if the disk is unmounted, and DiskFull unless `size` bytes fit."""

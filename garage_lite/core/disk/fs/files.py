@@ -243,6 +243,20 @@ def real_path(path: str) -> str:
     return os.path.realpath(path)
 
 
+def open_below(folder: str) -> list[str]:
+    """Return what this process has open in a folder without links, where /proc tells that.
+
+    That includes its working directory and its program. No disk is asked.
+    """
+    links, found = ["cwd", "exe"], set()
+    with suppress(OSError):
+        links += [f"fd/{name}" for name in os.listdir("/proc/self/fd")]
+    for link in links:
+        with suppress(OSError):  # It has been closed since.
+            found.add(os.readlink(f"/proc/self/{link}").removesuffix(" (deleted)"))
+    return sorted(path for path in found if f"{path}/".startswith(f"{folder}/"))
+
+
 class LocalFiles:
     """The local file system."""
 

@@ -73,18 +73,23 @@ def _unescaped(path: str) -> str:
 def file_system_of(files: Files, path: str) -> tuple[str, list[str]]:
     """Return the type and options of the mount that holds a path without links. The type is "" if
     the system does not report it. An ext4 without a journal has the extra option `nojournal`."""
-    device, (kind, _, listed) = _mount_of(files, path)
+    device, _, (kind, _, listed) = _mount_of(files, path, _device_number(files, path))
     options = listed.split(",")
     if kind == "ext4" and _lacks_journal(files, device):
         options.append("nojournal")
     return kind, options
 
 
-def _mount_of(files: Files, path: str) -> tuple[str, list[str]]:
-    """Return the MAJOR:MINOR of a path without links, and its mount's type, source and options."""
-    number = _device_number(files, path) or 0
-    device = f"{number >> 8 & 0xFFF}:{number & 0xFF | number >> 12 & 0xFFF00}"
-    best, found = (False, 0), ["", "", ""]
+def mount_point(files: Files, path: str) -> str:
+    """Return the mount point above a path without links, or "/" if unknown. No disk is asked."""
+    return _mount_of(files, path, None)[1]
+
+
+def _mount_of(files: Files, path: str, number: int | None) -> tuple[str, str, list[str]]:
+    """Return the MAJOR:MINOR of a path without links, its mount point, and its mount's type, source
+    and options. `number` is that of its file system, if known."""
+    device = f"{number >> 8 & 0xFFF}:{number & 0xFF | number >> 12 & 0xFFF00}" if number else ""
+    best, found = (False, 0), (device, "/", ["", "", ""])
     for line in _text(files, "/proc/self/mountinfo", MIB).splitlines():
         before, _, after = line.partition(" - ")
         fields, source = before.split(), after.split(" ")
@@ -94,14 +99,14 @@ def _mount_of(files: Files, path: str) -> tuple[str, list[str]]:
         # The device tells a mount from one that it hides. A btrfs subvolume has its own number.
         rank = (fields[2] == device, len(point))
         if f"{path}/".startswith(point) and rank >= best:
-            best, found = rank, source[:3]
-    return device, found
+            best, found = rank, (device or fields[2], point[:-1] or "/", source[:3])
+    return found
 
 
 def drives_holding(files: Files, path: str) -> list[str]:
     """Return the names of all whole disks below a path without links, through partitions, LVM,
     dm-crypt, md and btrfs. There are none for a network file system or ZFS."""
-    device, (kind, source, _) = _mount_of(files, path)
+    device, _, (kind, source, _) = _mount_of(files, path, _device_number(files, path))
     name = _block_name(files, f"/sys/dev/block/{device}") or _source_name(files, source)
     names = [name] if name else []
     for each in _entries(files, "/sys/fs/btrfs") if kind == "btrfs" else ():

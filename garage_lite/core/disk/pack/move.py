@@ -4,8 +4,9 @@ A pack keeps its id and its offsets, so the index does not change:
 
 1. It is copied in large sequential reads to a temporary file, and each live record is verified.
    Unlisted records are copied too, because the index may have lost rows. Holes stay holes.
+   What was written is synced, read back past the page cache, and compared.
 2. Ranges that could not be read or verified are tried again, record by record. The caller decides
-   when, so that a failing disk gives up its good areas first.
+   when, so that a failing disk gives up its good areas first. They are read back too.
 3. The pack is pinned to its old directory (`pins.py`), the copy is renamed into place, and the pack
    is pinned to the new one. After a crash at any point, exactly one complete file is in use.
 
@@ -19,9 +20,11 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
+
+from blake3 import blake3
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME
@@ -128,12 +131,17 @@ class PackCopy:
     retries: int = 0
     reached: int = 0
     """The offset up to which the first pass has read."""
+    written: list[Range] = field(default_factory=list)
+    """The ranges that this pass writes, in order."""
+    content: blake3 = field(default_factory=blake3)
+    """The hash of their content."""
 
 
 class PackMover:
     """Copies packs on its own threads, so that a disk that hangs holds up nothing else.
 
     Call `close` after use. The coroutines may be cancelled at any time, and raise NodeError.
+    After NotReadBack, as after any other error, the copy is discarded.
     """
 
     def __init__(self, blocks: PackedBlocks) -> None:
@@ -255,7 +263,29 @@ class PackMover:
         except BaseException:
             self._later(lambda: opened.pop().close() if opened else None)
             raise
-        copy.bad = _merged(bad)
+        await self._read_back(copy)
+        copy.bad, copy.written, copy.content = _merged(bad), [], blake3()
+
+    async def _read_back(self, copy: PackCopy) -> None:
+        """Compare what a pass has written, once that is synced and no longer cached."""
+        found = blake3()
+
+        def read(start: int, end: int) -> None:
+            try:
+                with closing(self._files.open(copy.path, OpenMode.READ)) as file:
+                    found.update(file.read_at(start, end - start))
+            except OSError as error:
+                copy.target.check_mounted()
+                if error.errno not in DISK_ERRNOS:
+                    raise
+                raise copy.target.not_read_back() from error
+            self._files.uncache(copy.path, 0, end)
+
+        for written in copy.written:
+            for start, end, _ in _gap(*written):
+                await self.on_target(copy.target, partial(read, start, end))
+        if found.digest() != copy.content.digest():
+            raise copy.target.not_read_back()
 
     async def _transfer(self, copy: PackCopy, file: File, ranges: Sequence[Range]) -> list[Range]:
         """Read one segment while earlier ones are verified and written. Return the bad ranges."""
@@ -292,6 +322,15 @@ class PackMover:
             yield from segments(records, start, end, 0 if copy.retries else READ_BYTES)
 
     def _read(self, copy: PackCopy, segment: Segment) -> bytes | None:
+        """Read a segment, and note it for `_read_back`."""
+        if (data := self._read_segment(copy, segment)) is not None:
+            kept = memoryview(data)[: max(copy.size - segment.start, 0)]
+            copy.content.update(kept)
+            added = segment.start, segment.start + len(kept)
+            copy.written[-1:] = _merged([*copy.written[-1:], added])
+        return data
+
+    def _read_segment(self, copy: PackCopy, segment: Segment) -> bytes | None:
         path = pack_path(copy.source.path, copy.pack)
         if not (copy.retries and segment.records):
             return self.read(copy.source, path, segment.start, segment.end - segment.start)

@@ -22,10 +22,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Self, TypeVar
 
-from garage_lite.core.block.format import PlainBlocks, StoredBlock, StoredBlocks
+from garage_lite.core.block.format import BlockName, PlainBlocks, StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
 from garage_lite.core.block.placement import slice_of
 from garage_lite.core.block.space import PAGE_BYTES
+from garage_lite.core.disk.block.blocking_io import BlockCopy
 from garage_lite.core.disk.block.context import BlockContext
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.disk_choice import Affinity
@@ -220,11 +221,26 @@ class PackWrite:
     async def copy(self, directory: BlockDirectory, blocks: StoredBlocks) -> None:
         """Append blocks whose old copies are about to be destroyed, and sync in any case.
 
-        This may use the directory's reserve and exceed the storage limit.
+        This may use the directory's reserve and exceed the storage limit. While a disk is being
+        emptied, the copies are also read back. That raises NotReadBack.
         """
+        packs = self._packs
         directory.check_writable()
-        await self._append_to(directory, partial(list, blocks), sync=True, is_copy=True)
+        added = await self._append_to(directory, partial(list, blocks), sync=True, is_copy=True)
         await self.sync()
+        if any(each.is_leaving for each in packs.io.used_directories):
+            copies = [packs.io.copy_of(each.record) for each in added] or [
+                BlockCopy(directory, BlockName(block, one.compressed)) for block, one in blocks
+            ]
+            await packs.run(partial(self._read_back, directory, copies), directory)
+
+    def _read_back(self, directory: BlockDirectory, copies: Sequence[BlockCopy]) -> None:
+        for copy in copies:
+            if not is_on_disk(self._packs, copy):
+                directory.check_mounted()
+                if copy.location is None:  # Unlike a record, a file is in use without a row.
+                    self._packs.io.files.remove(copy.path)
+                raise directory.not_read_back()
 
     async def _append_to(
         self,
@@ -351,6 +367,16 @@ def _check_synced(appended: Sequence[Appended]) -> None:
             error = storage_error(pack.error, _FAILED)
             kind = DiskFull if isinstance(error, DiskFull) else DiskUnavailable
             raise kind(error.message) from pack.error
+
+
+def is_on_disk(packs: Packs, copy: BlockCopy) -> bool:
+    """Read a synced copy past the page cache, and return whether it is good. Blocks."""
+    try:
+        packs.io.files.uncache(copy.path)
+        packs.context.io.read(copy)
+    except (BlockCorrupt, OSError):
+        return False
+    return True
 
 
 def is_good(packs: Packs, record: PackRecord) -> bool:

@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from garage_lite.core import optional
+from garage_lite.core.health.disks import DiskState
 from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, BACKUP_SQLITE_BYTES, KIB
 from garage_lite.services.backup.host import InThread, threads
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -50,12 +51,12 @@ class Scratch:
     Without a journal the tables are undefined after that, and pruning must not act on them.
     """
 
-    def __init__(self, db: sqlite3.Connection, run: InThread) -> None:
+    def __init__(self, db: sqlite3.Connection, run: InThread, disk: Disk | None = None) -> None:
         self.db = db
         """Use it only in a function that `run` or `write` calls."""
         self.failure: ScratchFailed | None = None
         self.is_busy = False
-        self._run = run
+        self._run, self._disk = run, disk
         self._numbers = itertools.count()
 
     def run(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
@@ -72,6 +73,8 @@ class Scratch:
 
     def _call(self, begin: str, function: Callable[..., T], arguments: Sequence[Any]) -> T:
         db = self.db
+        if self._disk is not None and self._disk.state is DiskState.EMPTIED:
+            self.failure = ScratchFailed("its disk has been emptied")
         if self.failure is None:
             try:
                 self.is_busy = True
@@ -114,7 +117,7 @@ class Scratch:
 async def open_scratch(disk: Disk | None = None) -> AsyncIterator[Scratch]:
     """Raises BackupFailed if Python lacks SQLite. Lists in memory would exceed a node's budget.
 
-    The calls fail once `disk` is not responding.
+    The calls fail once `disk` is not responding, or has been emptied and is to be unplugged.
     """
     sqlite = optional.sqlite()
     if sqlite is None:
@@ -131,7 +134,7 @@ async def open_scratch(disk: Disk | None = None) -> AsyncIterator[Scratch]:
         db.execute("PRAGMA secure_delete = OFF")
         db.execute(f"PRAGMA cache_size = -{BACKUP_SCRATCH_BYTES // KIB}")
         db.execute(f"PRAGMA soft_heap_limit = {BACKUP_SQLITE_BYTES}")  # for the whole process
-        scratch = Scratch(db, run)
+        scratch = Scratch(db, run, disk)
         try:
             yield scratch
         finally:

@@ -20,7 +20,7 @@ class DiskJobStillUsedInner(TypedDict):
     """Something that the node still keeps on an emptied disk."""
 
     role: str
-    """`metadata`, `data` or `backup`"""
+    """`metadata`, `data`, `backup`, or `config` for another file that it has open"""
     path: str
     """Its path"""
 

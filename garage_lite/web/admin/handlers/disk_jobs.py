@@ -61,6 +61,8 @@ def data_directory(context: AdminContext, name: str) -> BlockDirectory:
 
 def job_json(status: EmptyingStatus) -> DiskJob:
     record, error = status.record, status.error
+    used = [(each.role.value, each.path) for each in status.still_used]
+    used += [("config", path) for path in status.still_open]  # 0.3.0 knows no further role.
     return {
         "disk": record.disk,
         "path": record.path,
@@ -78,7 +80,7 @@ def job_json(status: EmptyingStatus) -> DiskJob:
         "lostFiles": record.lost_files,
         "lostFileCount": record.lost_file_count,
         "canUnplug": status.can_unplug,
-        "stillUsed": [{"role": each.role.value, "path": each.path} for each in status.still_used],
+        "stillUsed": [{"role": role, "path": path} for role, path in used],
         "error": error and str(error),
         "errorText": {"messageCode": error.code, "values": error.values}
         if isinstance(error, CodedText)

@@ -1,5 +1,5 @@
 """Copies what a data directory holds to the others: its packs, its single files, and last of all
-its bad areas. The directory is only read."""
+its bad areas. The directory is only read, and a copy is used only once it has been read back."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from garage_lite.core.block.format import StoredBlock
+from garage_lite.core.block.format import BlockName, StoredBlock
 from garage_lite.core.block.pack_format import STORED_BYTES_MAX, PackRecord, pack_path
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
@@ -22,7 +23,8 @@ from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.index import set_location
 from garage_lite.core.disk.pack.move import READ_BYTES, RETRIES, PackCopy, PackMover
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, Unavailable
+from garage_lite.core.disk.pack.writes import is_on_disk
+from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, NotReadBack, Unavailable
 from garage_lite.core.health.disks import TAKES_WRITES, UNAVAILABLE, DiskState
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.table.schema import Change, Update
@@ -33,6 +35,8 @@ log = logging.getLogger(__name__)
 
 SEAL_POLL_SECONDS: Final = 0.1
 STEP_FILES_MAX: Final = 64
+COPIES_MAX: Final = 3
+"""How often something is copied before a disk that can't read it back counts as faulty."""
 
 
 def pack_sizes(blocks: PackedBlocks, directory: BlockDirectory) -> dict[bytes, int]:
@@ -92,6 +96,13 @@ async def quarantine(store: BlockStore, records: Sequence[PackRecord]) -> int:
     return len(needed)
 
 
+async def _until_read_back(copy: Callable[[], Awaitable[None]]) -> None:
+    for _ in range(COPIES_MAX - 1):
+        with suppress(NotReadBack):  # The disk has been marked as failing.
+            return await copy()
+    await copy()
+
+
 class DirectoryCopy:
     """Call `run` until it returns, and then `close`. It continues where it was after an error."""
 
@@ -131,12 +142,12 @@ class DirectoryCopy:
             self.phase = Phase.COPYING
             for pack in packs:
                 if pack not in self._mover.copies and not self._failures[pack]:
-                    await self._move(pack, retry=False)
+                    await _until_read_back(partial(self._move, pack, retry=False))
             if self._file_passes_left == RETRIES:
                 await self._copy_files()
             for pack in sorted(packs, key=self._failures.__getitem__):
                 if not self._blocks.packs.io.is_stale(pack, self._source):
-                    await self._move(pack, retry=True)
+                    await _until_read_back(partial(self._move, pack, retry=True))
             while self._file_passes_left:
                 self.phase = Phase.RETRYING if self._has_bad_files else Phase.COPYING
                 await self._copy_files()
@@ -245,10 +256,10 @@ class DirectoryCopy:
                 continue
             batch.append((copy.name.block, stored))
             if (size := size + stored.size) >= READ_BYTES or len(batch) >= STEP_FILES_MAX:
-                await self._store_files(batch, size)
+                await _until_read_back(partial(self._store_files, batch, size))
                 batch, size = [], 0
         if batch:
-            await self._store_files(batch, size)
+            await _until_read_back(partial(self._store_files, batch, size))
         self._has_bad_files = bool(failed)
         self._file_passes_left = self._file_passes_left - 1 if failed else 0
 
@@ -273,22 +284,23 @@ class DirectoryCopy:
                 yield copy
 
     async def _is_wanted(self, block: BlockHash) -> bool:
-        """Return whether a block may be needed, and has no copy in another directory."""
-        blocks, source = self._blocks, self._source
-        at = blocks.index.location(block)
-        is_packed = at is not None and not at.quarantined and block not in blocks.context.unreadable
-        if at and is_packed and blocks.packs.io.known_directory(at.pack) not in (None, source):
-            return False
+        """Return whether a block may be needed, and has no good copy in another directory.
+
+        Such a copy is read, because the node may have stopped before it had read it back.
+        """
         state = await self._store.state_for_deletion(block)
         if state.complete and not (state.live or state.leased or self._store.entry(block)):
             return False
-        if blocks.writes_packs:
-            return True
-        for each in blocks.directories:
-            if not (each.is_leaving or each.disk.is_slow or each.disk.state in UNAVAILABLE):
-                size_in = partial(blocks.single_files.size_in, block, each)
-                if await blocks.context.read(size_in, each) is not None:
-                    return False
+        blocks, copies = self._blocks, []
+        if (at := blocks.index.location(block)) is not None and not at.quarantined:
+            copies.append(blocks.packs.io.copy_of(PackRecord(block, at)))
+        for each in () if blocks.writes_packs else blocks.directories:
+            copies += [BlockCopy(each, BlockName(block, form)) for form in (False, True)]
+        for copy in copies:
+            each, is_good = copy.directory, partial(is_on_disk, blocks.packs, copy)
+            is_usable = not (each.is_leaving or each.disk.is_slow or each.disk.state in UNAVAILABLE)
+            if is_usable and await blocks.context.read(is_good, each):
+                return False
         return True
 
     def _read(self, copy: BlockCopy) -> StoredBlock | None:

@@ -1,6 +1,7 @@
 """One job that empties a data directory: it copies, waits for healing, and gives up the disk.
 
-An error of a disk does not end the job. It says what is in its way, and tries again.
+An error of a disk does not end the job. It says what is in its way, and tries again. The job fails
+only if the new disk does not keep what is copied to it.
 """
 
 from __future__ import annotations
@@ -8,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Final
 
 from garage_lite.core.disk.block.directories import BlockDirectory
+from garage_lite.core.disk.fs.files import open_below, real_path
+from garage_lite.core.disk.fs.mounts import mount_point
 from garage_lite.core.disk.pack.stale import use_stale_packs
-from garage_lite.core.errors import DiskUnavailable, NodeError
+from garage_lite.core.errors import DiskUnavailable, NodeError, NotReadBack
 from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.block.emptying.copying import DirectoryCopy
@@ -23,6 +26,8 @@ from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS: Final = 5.0
+CLOSE_SECONDS: Final = 600
+"""How long the job waits for the node to close its files in the emptied directory."""
 
 
 class Emptying:
@@ -34,6 +39,8 @@ class Emptying:
         save: Callable[[], Awaitable[None]],
     ) -> None:
         self.source, self.record = source, record
+        self.freed = ""
+        """The real path below which the node should have nothing open after the job."""
         self._healers, self._save = healers, save
         self._store, self._blocks = healers.queue.store, healers.queue.store.files
         self._copy: DirectoryCopy | None = None
@@ -77,6 +84,21 @@ class Emptying:
             log.warning("Another disk was given up, so %s is looked at again.", self.source.path)
             self._blocks.single_files.abandoned.discard(self.source)
             self._is_copied = False
+        if not self.record.is_gone:
+            await self._wait_until_closed()
+
+    async def _wait_until_closed(self) -> None:
+        """A download may be reading there, and a backup gives up its cache at its next query."""
+        disk, folder = self.source.disk, self.source.path
+        with suppress(NodeError):  # The disk hangs.
+            folder = await disk.run(real_path, folder)
+        mount = mount_point(self._blocks.disks.files, folder)
+        self.freed = folder if self.record.neighbors or mount == "/" else mount
+        for _ in range(CLOSE_SECONDS):
+            if not (paths := open_below(folder)):
+                return
+            self._report(coded("disk.job.open", "The node still has {path} open.", path=paths[0]))
+            await asyncio.sleep(1)
 
     async def _run_once(self) -> bool:
         """Return False if a directory that may have had some of the copies is no longer used."""
@@ -88,6 +110,8 @@ class Emptying:
                 try:
                     await self._advance(copy)
                     return await self._give_up_disk(used)
+                except NotReadBack:
+                    raise
                 except NodeError as error:
                     self._report(error.message)
                 await asyncio.sleep(RETRY_SECONDS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -12,6 +12,7 @@ from typing import Any, Final
 from garage_lite.core.block.markers import readable_id
 from garage_lite.core.disk.block.directories import DISK_JOBS, BlockDirectory, read_marker
 from garage_lite.core.disk.block.jobs import storage_error
+from garage_lite.core.disk.fs.files import open_below
 from garage_lite.core.disk.monitor import Disk, SmallState
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.store import PackedBlocks
@@ -35,6 +36,8 @@ log = logging.getLogger(__name__)
 RUNNING_MAX: Final = 3
 """Each job has three threads and about 8 MiB of buffers."""
 ENDED_MAX: Final = 8
+OPEN_MAX: Final = 3
+"""How many open files a report names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +50,13 @@ class EmptyingStatus:
     """Why the job is waiting or has failed, or why its disk may be needed after the end."""
     still_used: tuple[Disk, ...]
     """What the node keeps on the same file system as the emptied directory."""
+    still_open: Sequence[str] = ()
+    """Files that the node has open there, such as its log."""
 
     @property
     def can_unplug(self) -> bool:
-        return self.state is JobState.FINISHED and not (self.still_used or self.error)
+        is_needed = self.still_used or self.still_open or self.error
+        return self.state is JobState.FINISHED and not is_needed
 
     @property
     def outcome(self) -> str | None:
@@ -59,7 +65,7 @@ class EmptyingStatus:
             return None
         if self.record.lost_file_count:
             return "lost"
-        return "shared" if self.still_used else "free"
+        return "free" if self.can_unplug else "shared"
 
 
 class EmptyingJobs:
@@ -70,6 +76,8 @@ class EmptyingJobs:
         self._store, self._blocks = healers.queue.store, healers.queue.store.files
         self._records: dict[str, EmptyingRecord] = {}
         self._running: dict[str, tuple[Emptying, Job]] = {}
+        self._freed: dict[str, str] = {}
+        """`Emptying.freed` of the jobs that have ended since the start."""
         self._changing, self._saving = asyncio.Lock(), asyncio.Lock()
 
     def resume(self) -> None:
@@ -130,7 +138,9 @@ class EmptyingJobs:
             if disk.id in record.neighbors and disk.state is not DiskState.EMPTIED
         )
         state, error = JobState(record.state), record.error or self._warning(record)
-        return EmptyingStatus(record, state, None, record.done_bytes, error, used)
+        freed = self._freed.get(record.disk) if state is JobState.FINISHED else None
+        held = open_below(freed)[:OPEN_MAX] if freed else ()
+        return EmptyingStatus(record, state, None, record.done_bytes, error, used, held)
 
     def _warning(self, record: EmptyingRecord) -> str | None:
         """Return why the disk of a job that has ended may have the only copy of some blocks."""
@@ -260,6 +270,8 @@ class EmptyingJobs:
                 self._start_recovery(self._look_again)
                 return
             if source.disk.id not in self._running:
+                if (status := self.status(source)) and status.state is JobState.FAILED:
+                    return  # The directory is in use again already.
                 text = "{path} is not being emptied."
                 raise InvalidArgument(coded("disk.job.not_running", text, path=source.path))
             if self._records[source.disk.id].is_gone:
@@ -355,6 +367,7 @@ class EmptyingJobs:
         if source.disk.state is not DiskState.EMPTIED:
             self._stop_emptying(source)
         self._end(record, state, error)
+        self._freed[record.disk] = emptying.freed
         try:
             await self._save()
         except NodeError as failure:
