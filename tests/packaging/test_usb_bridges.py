@@ -11,12 +11,16 @@ from image import settings, system
 
 PARAMETER = "sys/module/usb_storage/parameters/quirks"
 UNBIND = "sys/bus/usb/drivers/uas/unbind"
+HOLDER = "sys/devices/2-1/2-1:1.0/host0/target0:0:0/0:0:0:0/block/sda/sda2/holders/dm-0"
 
 
 def connect(
-    root: Path, bridge: str, *, quirks: str = "", mounted: str = "8:17"
+    root: Path, bridge: str, *, quirks: str = "", mounted: str = "8:17", user: str = "proc/other"
 ) -> tuple[str, bool]:
-    """Return the kernel's list after the script has run, and whether the disk left UAS."""
+    """Return the kernel's list after the script has run, and whether the disk left UAS.
+
+    `user` is a further file that names the disk's partition.
+    """
     device, interface = "sys/devices/2-1", "sys/devices/2-1/2-1:1.0"
     for name, content in {
         f"{device}/idVendor": bridge[:4],
@@ -27,6 +31,7 @@ def connect(
         "sys/bus/usb/devices/usb1": "",
         "proc/1/mountinfo": f"25 1 {mounted} / / rw",
         PARAMETER: quirks,
+        user: "/dev/sda2   partition",
     }.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(f"{content}\n")
@@ -44,6 +49,13 @@ def connect(
         ("174c:55aa", {"quirks": "1234:5678:t"}, ("1234:5678:t,174c:55aa:u", True)),
         ("174c:55aa", {"mounted": "8:2"}, ("174c:55aa:u", False)),
         ("0bda:9210", {}, ("", False)),
+        ("1234:0bc2", {}, ("", False)),
+        ("0bc2:231a", {}, ("0bc2:231a:u", True)),
+        ("0bc2:2300", {}, ("0bc2:2300:up", True)),
+        ("0bc2:ab38", {"mounted": "8:2"}, ("0bc2:ab38:u", False)),
+        ("0bc2:ab38", {"user": HOLDER}, ("0bc2:ab38:u", False)),
+        ("0bc2:ab38", {"user": "proc/swaps"}, ("0bc2:ab38:u", False)),
+        ("0bc2:ab38", {"user": "sys/fs/btrfs/1234/devices/sda2"}, ("0bc2:ab38:u", False)),
     ],
 )
 def test_only_a_bad_bridge_that_is_not_in_use_leaves_uas(
