@@ -3,7 +3,7 @@
 These files are stored next to the program `garage-lite`:
 
     garage-lite.update-0.2.0    a verified version, which the node may be running from
-    garage-lite.update          the state of that update (plan.py)
+    garage-lite.update-state    the state of that update (plan.py)
     garage-lite.old             the previous version
 
 The path `garage-lite` always holds a version that has worked on this machine. A new version is

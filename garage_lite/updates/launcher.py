@@ -46,9 +46,9 @@ def launch_new_version(arguments: Sequence[str], environ: Mapping[str, str]) -> 
     if installed_as() is not InstallKind.ONE_FILE or environ.get(LAUNCHER):
         return None
     installation = installation_of(program_path(environ))
-    if not installation.files.exists(installation.record_path):
-        return None
     try:
+        if not installation.files.exists(installation.record_path):
+            return None
         return _follow_record(installation, installation.record(), arguments, environ)
     except OSError as error:
         _report(

@@ -90,6 +90,16 @@ def test_a_running_node_is_updated_again_and_again(node: ProgramNode, release: P
     node.stop()
 
 
+def test_a_download_beside_the_program_is_no_record(node: ProgramNode, release: Path) -> None:
+    download = node.directory / "garage-lite.update"
+    download.write_bytes(signed := (release / "new.update").read_bytes())
+    node.stop()
+    node.start()
+    assert node.update(str(download)).status == 0 and node.running_version() == NEW
+    assert "is damaged" not in node.log.read_text() and download.read_bytes() == signed
+    node.stop()
+
+
 def test_the_old_version_comes_back_where_the_new_one_ends(
     node: ProgramNode, release: Path
 ) -> None:
@@ -139,7 +149,7 @@ def test_a_version_that_hangs_is_tried_twice_at_most(node: ProgramNode, release:
     node.stop()
     said = node.update(str(release / "hanging.update"))
     assert said.status == 0 and "Version 0.2.0 will be tried at the next start" in said.text, said
-    record = node.directory / "garage-lite.update"
+    record = node.directory / "garage-lite.update-state"
     for tries in (1, 2):
         node.start()
         found = decode(record.read_bytes())
