@@ -5,15 +5,11 @@ An emulator runs few of these drivers, so this is the only test that most of the
 
 from __future__ import annotations
 
-import re
-import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from image import initrd
 from image.boards import Board
-from image.boot import device_trees, raspberry, sets
-from image.boot.device_trees import Tree
+from image.boot import drivers, raspberry, sets
 
 
 def require(root: Path, boards: Sequence[Board]) -> None:
@@ -24,43 +20,14 @@ def require(root: Path, boards: Sequence[Board]) -> None:
         raise SystemExit("config.txt names no boot set")
     folder = loader.folder / selection.good
     modules = root / sets.MODULES / sets.read(loader, selection.good).version
-    archive = subprocess.check_output(["zstd", "--decompress", "--stdout", folder / "initrd.img"])
-    early = {
-        *map(initrd.module_name, (modules / "modules.builtin").read_text().split()),
-        *(initrd.module_name(n.decode()) for n in re.findall(rb"modules/([\w-]+\.ko)\0", archive)),
-    }
-    installed = early | {initrd.module_name(path.name) for path in modules.rglob("*.ko*")}
+    content = {str(path.relative_to(folder)): path for path in folder.rglob("*")}
     absent = [
-        f"{board.name}: {what}"
-        for board in boards
-        for what in (*_devices(board, folder, early, installed), *_firmware(board, root))
+        *drivers.lacks(boards, content, modules, folder / "initrd.img"),
+        *((board, what) for board in boards for what in _firmware(board, root)),
     ]
     if absent:
-        raise SystemExit("\n  ".join(["the image lacks:", *absent]))
-
-
-def _devices(board: Board, folder: Path, early: set[str], installed: set[str]) -> Iterator[str]:
-    names = [board.tree, *([raspberry.PI_5_D0_OVERLAY] if board.is_d0 else [])]
-    if absent := [name for name in names if not (folder / name).is_file()]:
-        yield from absent
-        return
-    tree, *overlays = (device_trees.parse((folder / name).read_bytes()) for name in names)
-    for overlay in overlays:
-        _apply(overlay, tree)
-    enabled = initrd.compatible(tree)
-    for device in board.devices:
-        if device.compatible not in enabled:
-            yield f"{device.compatible} in {board.tree} ({device.purpose})"
-        place = "the initrd" if device.is_early else "the kernel"
-        for module in device.modules.split():
-            if module not in (early if device.is_early else installed):
-                yield f"{module} in {place} ({device.purpose})"
-
-
-def _apply(overlay: Tree, tree: Tree) -> None:
-    for path, properties in overlay.items():
-        if "target-path" in properties:
-            tree[properties["target-path"][:-1].decode()].update(overlay[f"{path}/__overlay__"])
+        lines = (f"{board.name}: {what}" for board, what in absent)
+        raise SystemExit("\n  ".join(["the image lacks:", *lines]))
 
 
 def _firmware(board: Board, root: Path) -> Iterator[str]:

@@ -18,6 +18,7 @@ from typing import Final
 
 from image.boards import Board
 from image.boot import device_trees, raspberry, sets
+from image.boot.drivers import FILE_SYSTEMS, compatible, module_name
 
 INIT: Final = Path(__file__).with_name("initrd-init")
 SCRIPTS: Final = {
@@ -26,8 +27,8 @@ SCRIPTS: Final = {
     "scripts/usb": "usr/local/sbin/garage-lite-usb",
 }
 ALWAYS: Final = (
-    *("ext4", "crc32c_generic", "vfat", "nls_cp437", "nls_ascii", "nvme", "xhci_pci"),
-    *("virtio_pci", "virtio_mmio", "virtio_blk"),
+    *FILE_SYSTEMS,
+    *("crc32c_generic", "nvme", "xhci_pci", "virtio_pci", "virtio_mmio", "virtio_blk"),
 )
 """File systems and disks, those of QEMU too."""
 LATER: Final = (
@@ -97,17 +98,6 @@ def asked_for(trees: Iterable[Path], aliases: str) -> list[str]:
     devices = {each for tree in trees for each in compatible(device_trees.parse(tree.read_bytes()))}
     found = re.findall(r"^alias of:N\*T\*C([^*\s]+?)(?:C\*)? (\w+)$", aliases, re.M)
     return sorted({module for device, module in found if device in devices})
-
-
-def compatible(tree: device_trees.Tree) -> set[str]:
-    """What the enabled devices of a device tree say they are compatible with."""
-    enabled = (node for node in tree.values() if node.get("status") != b"disabled\0")
-    names = (node.get("compatible", b"").decode().split("\0") for node in enabled)
-    return {name for each in names for name in each if name}
-
-
-def module_name(path: str) -> str:
-    return Path(path).name.partition(".")[0].replace("-", "_")
 
 
 def ordered(wanted: Iterable[str], needs: Mapping[str, list[str]]) -> list[str]:

@@ -121,6 +121,7 @@ def package_files(target: Path) -> None:
     program.mkdir(parents=True)
     for module in (HERE / "boot").glob("*.py"):
         shutil.copyfile(module, program / module.name)
+    shutil.copyfile(HERE / "boards.py", program.parent / "boards.py")
     shutil.copy(HERE / "warning_log.py", target / "tree/usr/local/sbin/garage-lite-log")
 
 

@@ -7,7 +7,6 @@ import json
 import lzma
 import re
 import struct
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -17,7 +16,7 @@ from builders import download_page, inventory, licences, security
 from builders.architectures import ARCHITECTURES
 from checks import firmware
 from image import boards, hardware, imager, initrd, system
-from image.boot import device_trees, raspberry
+from image.boot import device_trees, drivers, raspberry
 from selftest import Failure
 
 ALIASES = """\
@@ -148,27 +147,27 @@ def test_a_later_pi_2_finds_a_tree_under_both_of_its_names(tmp_path: Path) -> No
         assert found["bcm2709-rpi-2-b.dtb"] == tmp_path / raspberry.PI_2_TREE
 
 
-def test_the_build_names_all_that_a_board_lacks(tmp_path: Path, monkeypatch) -> None:
+def test_the_build_names_all_that_a_board_lacks(tmp_path: Path) -> None:
     pi_5, folder = boards.BOARDS[boards.PI_5], tmp_path / "boot/firmware/os/0123abcd"
     write_pi_5_trees(folder)
     overlay = raspberry.trees(folder, is_d0=False)[raspberry.PI_5_D0_OVERLAY]
     modules = {name for device in pi_5[0].devices for name in device.modules.split()}
+    built_in = (*modules - {"rp1_pci", "macb"}, *drivers.FILE_SYSTEMS)
     wifi = "usr/lib/firmware/brcm/brcmfmac43455-sdio"
     for name, content in {
         "boot/firmware/config.txt": b"os_prefix=os/0123abcd/",
         folder / "set.json": b'["0123abcd", "7", ""]',
         folder / raspberry.PI_5_D0_OVERLAY: overlay,
-        "usr/lib/modules/7/modules.builtin": " ".join(modules - {"rp1_pci", "macb"}).encode(),
+        "usr/lib/modules/7/modules.builtin": " ".join(f"{name}.ko" for name in built_in).encode(),
         "usr/lib/modules/7/rp1_pci.ko.xz": b"",
         "usr/lib/modules/7/macb.ko.xz": b"",
         **{f"{wifi}.{ending}": b"" for ending in ("bin", "clm_blob", "txt")},
     }.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(content)
-    in_initrd = {"modules/rp1_pci.ko": b""}
-    monkeypatch.setattr(subprocess, "check_output", lambda _: initrd.cpio([], in_initrd))
+    (folder / "initrd.img").write_bytes(initrd.cpio([], {"modules/rp1_pci.ko": b""}))
     hardware.require(tmp_path, pi_5)
-    in_initrd.clear()
+    (folder / "initrd.img").write_bytes(initrd.cpio([], {}))
     (tmp_path / f"{wifi}.bin").unlink()
     (folder / raspberry.PI_5_D0_OVERLAY).write_bytes(device_trees.pack({"/": {}}))
     with pytest.raises(SystemExit) as refusal:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+import json
 import os
 import re
 import shutil
@@ -12,15 +14,25 @@ from pathlib import Path
 import pytest
 
 from checks import firmware
-from image import activate, boards, system
-from image.boot import config_txt, files, identity, main, raspberry, sets, updates
+from image import activate, boards, initrd, system
+from image.boot import (
+    config_txt,
+    device_trees,
+    drivers,
+    files,
+    identity,
+    main,
+    raspberry,
+    sets,
+    updates,
+)
 from image.boot.config_txt import SECTOR_BYTES
 from image.boot.decisions import Verdict
 from image.boot.loader import Selection
 from image.boot.updates import Updates
 from tests.requirements import require_programs
 
-OLD, NEW = "6.12.9+deb13-arm64", "6.12.10+deb13-arm64"
+OLD, NEW, LATER = "6.12.9+deb13-arm64", "6.12.10+deb13-arm64", "6.12.11+deb13-arm64"
 TREE = system.HERE / "tree"
 DEBIANS_CONFIG = f"""\
 # Do not modify this file!
@@ -216,6 +228,90 @@ def test_the_first_initrd_of_0_2_0_keeps_its_label(pi: Pi) -> None:
     for name, root in ((good, "LABEL=garage-root"), (trial, "PARTUUID=1234abcd-02")):
         for path in (pi.loader.folder / name).glob("*.txt"):
             assert path.read_text().split()[:2] == [f"root={root}", "panic=10"]
+
+
+def install_with_drivers(pi: Pi, version: str, *, without: str = "") -> Path:
+    """Install a kernel for a Pi 3 whose initrd is laid out like Debian's, and return that."""
+    require_programs("zstd")
+    pi.install(version)
+    pi.put("sys/firmware/devicetree/base/compatible", "raspberrypi,3-model-b\0brcm,bcm2837\0")
+    pi.put(f"{sets.MODULES}/{version}/modules.builtin", "kernel/fs/ext4/ext4.ko\n")
+    early = [device for device in boards.PI_3.devices if device.is_early]
+    names = "".join(f"{each.compatible}\0" for each in early if each.compatible != without)
+    tree = pi.root / f"usr/lib/linux-image-{version}/broadcom/{boards.PI_3.tree}"
+    tree.write_bytes(device_trees.pack({"/": {"compatible": names.encode()}}))
+    modules = {name for each in early for name in each.modules.split()} - {without}
+    paths = {f"usr/lib/modules/{version}/{n.replace('_', '-')}.ko.xz": b"x" for n in modules}
+    rest = initrd.cpio([], {f"{n}.ko": b"" for n in drivers.FILE_SYSTEMS[1:] if n != without})
+    packed = subprocess.run(["zstd"], input=rest, capture_output=True, check=True).stdout
+    made = pi.root / f"boot/initrd.img-{version}"
+    made.write_bytes(initrd.cpio([], paths) + bytes(512) + packed)
+    return made
+
+
+def update_as_dpkg_does(pi: Pi, monkeypatch) -> tuple[str | None, str | None]:
+    """Return the kernel that gets a trial, and the problem that the node reads."""
+    monkeypatch.setattr(main, "LOCK", pi.root / "lock")
+    monkeypatch.setattr(main, "is_booted", lambda: False)
+    with contextlib.suppress(OSError):
+        main.update(pi.updates)
+    trial = pi.loader.read().trial
+    report = json.loads((pi.root / updates.REPORT).read_text())
+    return trial and sets.read(pi.loader, trial).version, report["problem"]
+
+
+@pytest.mark.parametrize(
+    ("disk", "without", "lacks"),
+    [
+        ("mmc0/block/mmcblk0", "mmc_block", "mmc_block in the initrd (card)"),
+        ("mmc0/block/mmcblk0", "vfat", "vfat in the initrd"),
+        ("mmc0/block/mmcblk0", "brcm,bcm2835-sdhost", "sdhost in bcm2837-rpi-3-b.dtb (card)"),
+        ("mmc0/block/mmcblk0", "uas", None),
+        ("usb1/1-1/block/sda", "uas", "uas in the initrd (USB)"),
+        ("usb1/1-1/block/sda", "mmc_block", None),
+    ],
+)
+def test_a_kernel_that_cannot_reach_the_root_gets_no_trial_but_the_next_one_does(
+    disk: str, without: str, lacks: str | None, tmp_path: Path, monkeypatch
+) -> None:
+    pi, number = Pi(tmp_path, monkeypatch), tmp_path.stat().st_dev
+    pi.update()
+    (tmp_path / "sys/dev/block").mkdir(parents=True)
+    (tmp_path / f"sys/dev/block/{os.major(number)}:{os.minor(number)}").symlink_to(disk)
+    install_with_drivers(pi, NEW, without=without)
+    trial, problem = update_as_dpkg_does(pi, monkeypatch)
+    if lacks:
+        assert problem.startswith(f"Kernel {NEW} was not tried") and lacks in problem
+        assert pi.chosen()[0] == OLD and not (tmp_path / updates.RESTART_WANTED).exists()
+    else:
+        assert (trial, problem) == (NEW, None)
+    install_with_drivers(pi, LATER)
+    assert update_as_dpkg_does(pi, monkeypatch) == (LATER, None)
+
+
+def test_a_refused_kernel_leaves_the_trial_of_the_one_before(pi: Pi, monkeypatch) -> None:
+    install_with_drivers(pi, NEW)
+    install_with_drivers(pi, LATER, without="bcm2835")
+    trial, problem = update_as_dpkg_does(pi, monkeypatch)
+    assert trial == NEW and LATER in problem
+
+
+def test_new_options_are_tried_with_the_initrd_that_has_started(tmp_path: Path, monkeypatch):
+    pi = Pi(tmp_path, monkeypatch)
+    install_with_drivers(pi, OLD, without="vfat")
+    pi.update()
+    pi.put("boot/firmware/cmdline.txt", "owners=2")
+    assert update_as_dpkg_does(pi, monkeypatch) == (OLD, None)
+
+
+@pytest.mark.parametrize("end", [0, 300, -5])
+def test_an_initrd_that_was_cut_short_gets_no_trial(end: int, tmp_path: Path, monkeypatch) -> None:
+    pi = Pi(tmp_path, monkeypatch)
+    pi.update()
+    made = install_with_drivers(pi, NEW)
+    made.write_bytes(made.read_bytes()[:end])
+    trial, problem = update_as_dpkg_does(pi, monkeypatch)
+    assert trial is None and "the initrd is " in problem
 
 
 def torn(text: str, offset: int, new: str) -> list[str]:

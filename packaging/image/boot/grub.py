@@ -142,6 +142,9 @@ class Grub:
     def files(self, version: str, name: str, root_option: str) -> Mapping[str, Path | bytes]:
         return {each: self.root / f"boot/{each}-{version}" for each in ("vmlinuz", "initrd.img")}
 
+    def lacks(self, version: str, good: str) -> list[str]:
+        return []
+
     def flush(self) -> None:
         checkpoint(self.root / "boot")
 

@@ -40,6 +40,10 @@ class Loader(Protocol):
         The set's name is a digest of the result for an empty `name` and `root_option`.
         """
 
+    def lacks(self, version: str, good: str) -> list[str]:
+        """What a set of this kernel would lack to reach the root of the machine that the set `good`
+        starts. Only a loader that cannot always return from a trial checks that."""
+
     def flush(self) -> None:
         """Make all that was written in `folder` durable, and readable for the loader."""
 

@@ -68,14 +68,14 @@ def update(updates: Updates) -> None:
             selection = updates.adopt(os.uname().release)
             if selection.trial and selection.trial == kernel_option(grub.UNCOUNTED_OPTION):
                 raise OSError("the boot loader cannot count trial starts on this disk")
-            updates.offer(selection, is_online=is_booted() and is_online())
+            refusal = updates.offer(selection, is_online=is_booted() and is_online())
         except OSError as error:
             problem = f"The new kernel could not be put in place: {error.strerror or error}."
             updates.save(updates.state()._replace(problem=problem))
             raise
         finally:
             mount_modules(updates)
-        updates.save(updates.state()._replace(problem=None))
+        updates.save(updates.state()._replace(problem=refusal))
 
 
 def prepare(updates: Updates) -> None:

@@ -4,7 +4,8 @@
 no starts. Its one safeguard is tryboot, which reads tryboot.txt instead for a single start. Only
 the kernel can ask for that, and Debian's 6.12 and 7.3 cannot: they have neither the reboot mode nor
 /dev/vcio. With such a kernel, config.txt names the trial, and the trial's initrd counts the start.
-A kernel that fails before its initrd can write to the card is then started again and again.
+A kernel that fails before its initrd can write to the card is then started again and again, so a
+set that lacks the drivers for that gets no trial.
 
 The firmware's own files stay as they were flashed. bootcode.bin has a fixed name, start.elf and
 fixup.dat must change together, and nothing could return from a firmware that does not start.
@@ -12,14 +13,16 @@ fixup.dat must change together, and nothing could return from a firmware that do
 
 from __future__ import annotations
 
+import filecmp
 import re
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from image.boot import config_txt, device_trees, files, identity
+from image.boot import config_txt, device_trees, drivers, files, identity, sets
 from image.boot.config_txt import GOOD_OPTIONS, TRIAL_OPTIONS
+from image.boot.drivers import PI_5_D0_OVERLAY
 from image.boot.loader import SET_OPTION, Selection, options, owners_options
 
 CARD: Final = "boot/firmware"
@@ -36,7 +39,6 @@ PI_2_TREE: Final = "bcm2836-rpi-2-b.dtb"
 PI_2_V1_2_TREE: Final = "bcm2837-rpi-2-b.dtb"
 PI_5_TREE: Final = "bcm2712-rpi-5-b.dtb"
 PI_5_D0_TREE: Final = "bcm2712-d-rpi-5-b.dtb"
-PI_5_D0_OVERLAY: Final = "overlays/bcm2712d0.dtbo"
 _ROOT_BYTES: Final = 56
 """`root=` comes first and is padded to this, so that it can be changed in place."""
 _ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
@@ -121,14 +123,26 @@ class Raspberry:
             raise OSError(f"/{CARD} is not mounted")
         owners = self.card / "cmdline.txt"
         given = owners.read_bytes() if owners.exists() else b""
-        running = self.root.glob("sys/firmware/devicetree/base/soc*/pinctrl*/compatible")
-        is_d0 = any(b"bcm2712d0" in path.read_bytes() for path in running)
         return {
             **{each: self.root / f"boot/{each}-{version}" for each in ("vmlinuz", "initrd.img")},
-            **trees(self.root / f"usr/lib/linux-image-{version}", is_d0=is_d0),
+            **trees(self.root / f"usr/lib/linux-image-{version}", is_d0=drivers.is_d0(self.root)),
             GOOD_OPTIONS: command_line(given, name, root_option, is_trial=False),
             TRIAL_OPTIONS: command_line(given, name, root_option, is_trial=True),
         }
+
+    def lacks(self, version: str, good: str) -> list[str]:
+        running = drivers.running_boards(self.root)
+        boards = [board for board in running if (self.folder / good / board.tree).exists()]
+        modules = self.root / sets.MODULES / version
+        initrd = self.root / f"boot/initrd.img-{version}"
+        # With new options, the set has an initrd that has started, even if it is an older image's.
+        if not boards or filecmp.cmp(initrd, self.folder / good / "initrd.img", shallow=False):
+            return []
+        try:
+            found = drivers.lacks(boards, self.files(version, "", ""), modules, initrd)
+            return list(dict.fromkeys(what for _, what in found))
+        except ValueError as error:
+            raise OSError(str(error)) from error
 
     def flush(self) -> None:
         files.run("sync", "--file-system", self.card)

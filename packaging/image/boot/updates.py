@@ -63,27 +63,36 @@ class Updates:
         self.select(selection)
         return selection
 
-    def offer(self, selection: Selection, *, is_online: bool) -> None:
-        """Set up a trial of the newest kernel, unless it is the good one or was rejected."""
+    def offer(self, selection: Selection, *, is_online: bool) -> str | None:
+        """Set up a trial of the newest kernel, unless it is the good one or was rejected.
+
+        A kernel that could not reach the root is passed over. Return why, for the owner.
+        """
         if selection.trial and (selection.trial == self.running or not selection.tries):
-            return  # Its verdict comes first.
-        new = self._newest(sets.read(self.loader, selection.good))
+            return self.state().problem  # Its verdict comes first.
+        new, refusal = self._newest(sets.read(self.loader, selection.good))
         if new is None or new.name == selection.good:
             self.select(Selection(selection.good))
-            return
+            return refusal
         if new.name != selection.trial:
             self.select(Selection(selection.good))
             self._store(new, selection.good)
             self.save(self.state()._replace(expects_network=is_online, offline_trial=None))
             self.select(Selection(selection.good, new.name, TRIES))
         (self.root / RESTART_WANTED).touch()
+        return refusal
 
-    def _newest(self, good: BootSet) -> BootSet | None:
+    def _newest(self, good: BootSet) -> tuple[BootSet | None, str | None]:
         present, complete = sets.present(self.root), sets.complete(self.root)
         versions = decisions.candidates(present, complete, good.version)
         found = (sets.describe(self.root, self.loader, version) for version in versions)
-        state = self.state()
-        return next((new for new in found if not decisions.is_rejected(state, new)), None)
+        state, refusal = self.state(), None
+        for new in (each for each in found if not decisions.is_rejected(state, each)):
+            if new.name == good.name or not (absent := self.loader.lacks(new.version, good.name)):
+                return new, refusal
+            text = f"Kernel {new.version} was not tried, because it lacks {', '.join(absent[:3])}."
+            refusal = refusal or text
+        return None, refusal
 
     def _store(self, new: BootSet, good: str | None = None) -> None:
         try:
