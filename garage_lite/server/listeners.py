@@ -66,7 +66,7 @@ from garage_lite.web.admin.protocol.context import (
     BACKUP_SCHEDULES,
     DOMAIN,
     MIRROR_STATES,
-    SECONDS_SINCE_UNDERVOLTAGE,
+    VOLTAGE,
     AdminContext,
 )
 from garage_lite.web.admin.service import AdminEndpoint
@@ -205,8 +205,10 @@ def _watching_voltage(
         return contextlib.nullcontext()
     from garage_lite.server.undervoltage import VoltageWatcher
 
-    watcher = VoltageWatcher(node.platform.files, node.platform.clock)
-    admin.services.add(SECONDS_SINCE_UNDERVOLTAGE, watcher.seconds_since_low)
+    top = node.config.metadata_dir
+    state = JobFiles(node.monitored_files, f"{top}/undervoltage", marker=f"{top}/metalog")
+    watcher = VoltageWatcher(node.platform.files, node.platform.clock, state)
+    admin.services.add(VOLTAGE, watcher)
     return in_background(watcher.run())
 
 

@@ -24,6 +24,7 @@ from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.core.workers.folders.record import Record
 from garage_lite.core.workers.lifecycle import LifecycleRun
 from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.server.undervoltage import Acknowledged
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.webhook import Mail, Webhook
 from garage_lite.services.auto_update.service import Failures
@@ -124,6 +125,7 @@ RECORDS = {
     ),
     "dynamic DNS": _json(DnsSettings),
     "dynamic DNS state": _json(DnsRecord),
+    "acknowledged low voltage": _json(Acknowledged),
     "update settings": _json(UpdateSettings),
     "update failures": _json(Failures),
     "update": Stored(plan.UpdateRecord, plan.encode, plan.decode),

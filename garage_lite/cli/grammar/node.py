@@ -102,6 +102,12 @@ COMMANDS: Final = (
     ),
     command("node close-port", "Close the port on the router", run="remote.nodes:close_port"),
     command(
+        "node acknowledge-undervoltage",
+        "Dismiss the warning about low voltage until the voltage drops again",
+        ON_NODE,
+        run="remote.nodes:acknowledge_undervoltage",
+    ),
+    command(
         "events",
         "List past problems in the cluster, newest first",
         shows=True,

@@ -1,5 +1,5 @@
 """The membership commands: `node connect`, `invite`, `invitations`, `revoke`, `admit` and
-`remove`. Also `node limit`, `open-port` and `close-port`.
+`remove`. Also `node limit`, `open-port`, `close-port` and `acknowledge-undervoltage`.
 """
 
 from __future__ import annotations
@@ -80,6 +80,13 @@ async def open_port(context: Context, api: Api) -> int:
 async def close_port(context: Context, api: Api) -> None:
     await api.call(ops.SetRouterPort({"open": False}))
     print("The node no longer asks the router to keep its port open.")
+
+
+async def acknowledge_undervoltage(context: Context, api: Api) -> None:
+    done = await api.on_nodes(ops.AcknowledgeUndervoltage(), False, node=context.values["node"])
+    if done["error"]:
+        raise CommandFailed(next(iter(done["error"].values())))
+    print("The warning ends within a minute, and returns if the voltage is too low again.")
 
 
 async def invitations(context: Context, api: Api) -> None:

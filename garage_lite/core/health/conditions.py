@@ -533,7 +533,14 @@ def _key_conditions(observed: Observations) -> Iterator[HealthCondition]:
 
 # --- the power supply
 
-UNDERVOLTAGE: Final = ConditionKind("undervoltage", "replace_power_supply")
+
+def _voltage_remedy(low: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    yield RemedyAction("replace_power_supply")
+    call = AdminCall("AcknowledgeUndervoltage", {"node": low.node})
+    yield RemedyAction("acknowledge_undervoltage", (call,))
+
+
+UNDERVOLTAGE: Final = ConditionKind("undervoltage", _voltage_remedy)
 
 
 def _voltage_conditions(

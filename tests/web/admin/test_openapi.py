@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from blake3 import blake3
@@ -16,6 +17,7 @@ from garage_lite import __version__
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
+from garage_lite.web.admin.protocol.context import VOLTAGE
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body
 from tests import openapi
@@ -357,4 +359,6 @@ async def _node(answers: Answers, lone: Lone) -> None:
     await answers.here("ListDisks")
     await answers.here("GetDiskJobs")
     await answers.here("AcknowledgeDisk", {"disk": disk.id})
+    lone.context.services.add(VOLTAGE, AsyncMock(seconds_since_low=lambda: None))
+    await answers.here("AcknowledgeUndervoltage")
     await answers.here("AcceptLosses", {"kinds": ["repaired"]})

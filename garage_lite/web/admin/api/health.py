@@ -384,3 +384,6 @@ class LocalAcceptLossesRequest(TypedDict, total=False):
 
 LocalAcceptLossesResponse = LocalListLossesResponse
 """Garage Lite: the losses that a node has accepted."""
+
+LocalAcknowledgeUndervoltageResponse = dict[str, object]
+"""The response of one node to AcknowledgeUndervoltage."""

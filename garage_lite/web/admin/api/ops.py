@@ -501,6 +501,8 @@ AcknowledgeDisk: NodeOperation[
     disks.LocalAcknowledgeDiskRequest, disks.LocalAcknowledgeDiskResponse
 ]
 """Garage Lite: dismiss the warning about a failing disk until it gets worse"""
+AcknowledgeUndervoltage: NodeOperation[None, health.LocalAcknowledgeUndervoltageResponse]
+"""Garage Lite: dismiss the warning about low voltage until the voltage drops again"""
 ListClusterEvents: Operation[health.ProblemParameters, health.ListClusterEventsResponse]
 """Garage Lite: list past problems, newest first"""
 ListClusterTroubles: Operation[health.ProblemParameters, health.ListClusterTroublesResponse]

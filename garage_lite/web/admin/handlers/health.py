@@ -15,6 +15,7 @@ from garage_lite.core.health.events import HealthEvent, Transition, newest_first
 from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.notices import Notice, NoticeKind
 from garage_lite.core.health.remedies import AdminCall, RemedyAction, Safety, Situation
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, links_of, zone_warnings
@@ -27,9 +28,10 @@ from garage_lite.web.admin.handlers.health_reports import (
     file_system_warnings,
 )
 from garage_lite.web.admin.protocol.auth import TokenCheck
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
-from garage_lite.web.admin.protocol.operation import changes, reads
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
         GetClusterHealthResponse,
         ListClusterEventsResponse,
         ListClusterTroublesResponse,
+        LocalAcknowledgeUndervoltageResponse,
         PreviewLostNodeRemovalResponse,
         ProblemParameters,
         RemoveLostNodesRequest,
@@ -178,6 +181,16 @@ async def remove_lost_nodes(context: AdminContext, request: RemoveLostNodesReque
     from garage_lite.web.admin.handlers.lost_nodes import remove
 
     await remove(context, request)
+
+
+@changes(ops.AcknowledgeUndervoltage, body=Body.NONE, password=False, refresh=False)
+async def acknowledge_undervoltage(
+    context: AdminContext, request: None
+) -> LocalAcknowledgeUndervoltageResponse:
+    if (voltage := context.services.find(VOLTAGE)) is None:
+        raise bad_request(coded("health.no_voltage", "This node does not watch its voltage."))
+    await voltage.acknowledge()
+    return {}
 
 
 def _notice_json(notice: Notice) -> ClusterNotice:

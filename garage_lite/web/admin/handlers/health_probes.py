@@ -36,7 +36,7 @@ from garage_lite.web.admin.handlers.cluster import (
     reported_status,
 )
 from garage_lite.web.admin.handlers.durability import links_of
-from garage_lite.web.admin.protocol.context import SECONDS_SINCE_UNDERVOLTAGE, AdminContext
+from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -87,7 +87,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
     recovery = tracker.last_recovery
-    since_undervoltage = context.services.find(SECONDS_SINCE_UNDERVOLTAGE)
+    voltage = context.services.find(VOLTAGE)
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,
@@ -107,7 +107,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         emptied_disks=_emptied_disks(context),
         skew_seconds=-median([0, *skews]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
-        seconds_since_undervoltage=since_undervoltage() if since_undervoltage else None,
+        seconds_since_undervoltage=voltage.seconds_since_low() if voltage else None,
         damaged_blocks=context.workers.scrub.state.corruptions,
         missing_blocks=missing.failed,
         is_fetching=any(missing),

@@ -209,13 +209,22 @@ class SystemUpdateHealth(Protocol):
     async def status(self) -> SystemUpdateStatus: ...
 
 
+class Voltage(Protocol):
+    """What the health checks and the Admin API use of `server/undervoltage.py`."""
+
+    def seconds_since_low(self) -> float | None: ...
+
+    async def acknowledge(self) -> None: ...
+
+
 BACKUP_SCHEDULES: Final[ServiceKey[Backups]] = ServiceKey()
 DOMAIN: Final[ServiceKey[Lazy[Domain]]] = ServiceKey()
 MIRROR_STATES: Final[ServiceKey[Lazy[MirrorStates]]] = ServiceKey()
 SYSTEM_UPDATES: Final[ServiceKey[SystemUpdateHealth]] = ServiceKey()
 """Only a flashed box has it."""
 FOLDER_JOBS: Final[ServiceKey[Lazy[FolderJobs]]] = ServiceKey()
-SECONDS_SINCE_UNDERVOLTAGE: Final[ServiceKey[Callable[[], float | None]]] = ServiceKey()
+VOLTAGE: Final[ServiceKey[Voltage]] = ServiceKey()
+"""Only a Raspberry Pi has it."""
 HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()
 """Returns whether `admin` can log in on this node or on a connected one."""
 
