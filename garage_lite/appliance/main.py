@@ -79,6 +79,7 @@ from garage_lite.server.main import (
     widen_default_executor,
 )
 from garage_lite.server.restarts import restart_when_writable
+from garage_lite.server.smart import why_unwatched
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_notifier
@@ -355,6 +356,9 @@ class Appliance:
         return await asyncio.to_thread(
             probe_location, self._files, path, self._entropy, SystemClock()
         )
+
+    async def why_unwatched(self, path: str) -> str:
+        return await why_unwatched(self._files, self._privileged, path)
 
     async def resume(self) -> None:
         """Start the previously configured node, if there is one.

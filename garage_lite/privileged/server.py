@@ -15,6 +15,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
+from garage_lite.core.text.coded import code_json
 from garage_lite.privileged.disks import Disks
 from garage_lite.privileged.file_systems import FileSystems
 from garage_lite.privileged.host import HostControl
@@ -55,9 +56,9 @@ def operation_handlers(
     """Return the handler for each operation in protocol.OPERATIONS."""
     volumes, file_systems = Volumes(disks), FileSystems(disks)
 
-    def smart(drive: str, is_active: bool) -> list[str]:
+    def smart(drive: str, is_active: bool) -> list[object]:
         verdict, detail, model = read_smart(disks.system, drive, is_active)
-        return [verdict.value, detail, model]
+        return [verdict.value, detail, model, code_json(detail)]
 
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],

@@ -24,9 +24,12 @@ from garage_lite.core.health.smart import (
     Reading,
     Verdict,
     is_due,
+    replaces,
     warning_of,
 )
+from garage_lite.core.ports import Files
 from garage_lite.core.tasks import TaskSet
+from garage_lite.core.text.coded import coded, restored
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.commands import LocalSystem
 from garage_lite.privileged.protocol import Refused, attached_volume
@@ -42,7 +45,9 @@ Ask = Callable[[str, bool], Awaitable[Reading]]
 
 STEP_SECONDS: Final = 15.0
 """Far less than a drive waits before it spins down."""
-_NO_DRIVE: Final = Reading(Verdict.UNKNOWN, "no local disk was found for this directory")
+_NO_DRIVE: Final = Reading(
+    Verdict.UNKNOWN, coded("smart.no_drive", "no local disk was found for this directory")
+)
 
 
 @dataclass(slots=True)
@@ -57,6 +62,7 @@ class _Directory:
 class _Drive:
     last: Attempt | None = None
     shown: DriveReading | None = None
+    shown_s: float = 0
     io_count: int | None = None
     is_active: bool = False
     has_new_errors: bool = False
@@ -148,8 +154,10 @@ class SmartWatcher:
             drive.is_being_read = False
         log.debug("SMART of %s: %s %s", name, reading.verdict.value, reading.detail)
         drive.last = attempt._replace(verdict=reading.verdict)
-        if reading.is_conclusive or drive.shown is None or not drive.shown.reading.is_conclusive:
+        age_s = attempt.at_s - drive.shown_s
+        if drive.shown is None or replaces(drive.shown.reading, age_s, reading):
             drive.shown = DriveReading(name, reading, self._disks.clock.now_ms())
+            drive.shown_s = attempt.at_s
         for disk, directory in self._directories.items():
             if directory.drives and name in directory.drives:
                 self._tell(disk, directory.drives)
@@ -182,14 +190,22 @@ async def ask_drive(
     """Read a drive through the privileged service, or as this user if there is none."""
     if privileged is not None:
         try:
-            verdict, detail, model = await privileged.call(
+            verdict, detail, model, *code = await privileged.call(
                 "read_smart", drive=drive, is_active=is_active
             )
-            return Reading(Verdict(verdict), detail, model)
+            return Reading(Verdict(verdict), restored(detail, code[0] if code else None), model)
         except Refused as refused:
             if refused.code != "absent":
                 return Reading(Verdict.FAILED, refused.message)
     return await _in_own_thread(read_smart, system, drive, is_active)
+
+
+async def why_unwatched(files: Files, privileged: PrivilegedClient | None, path: str) -> str:
+    """Return why a directory that has just been written to gives no SMART result, or ""."""
+    drives = await _in_own_thread(lambda: drives_holding(files, Host().resolve(path)))
+    system = LocalSystem(environment().get("PATH", ""))
+    readings = [await ask_drive(privileged, system, each, True) for each in drives] or [_NO_DRIVE]
+    return next((each.detail for each in readings if not each.is_conclusive), "")
 
 
 async def watch_smart(disks: Disks, privileged: PrivilegedClient | None) -> None:

@@ -14,11 +14,13 @@ from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.health.smart import (
     DAY_SECONDS,
     RETRY_SECONDS,
+    STALE_SECONDS,
     Reading,
     Verdict,
     reading_of,
     warning_of,
 )
+from garage_lite.core.text.coded import code_of
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.privileged.protocol import Refused
@@ -127,6 +129,31 @@ BRIDGE = (1, said("/dev/sda: Unknown USB bridge [0x1234:0x5678 (0x100)]"))
 def test_smartctl_wakes_no_drive_and_unknown_is_not_passed(answers, is_active, verdict, options):
     box = Smartctl(*answers)
     assert (read_smart(box, "sda", is_active).verdict, box.ran) == (verdict, options)
+
+
+@pytest.mark.parametrize(
+    ("drive", "model", "answers", "code"),
+    [
+        ("sda", "", [STANDBY], "asleep"),
+        ("sda", "", [(2, said("Read Device Identity failed: scsi error"))], "silent"),
+        ("sda", "", [(4, {"smart_support": {"available": False, "enabled": False}})], "silent"),
+        ("sda", "", [(0, {"smart_support": {"available": True, "enabled": False}})], "off"),
+        ("sda", "", [(2, said("Smartctl open device: /dev/sda: Permission denied"))], "denied"),
+        ("sda", "", [(2, said("Smartctl open device: /dev/sda: No such device"))], "closed"),
+        ("sda", "QEMU HARDDISK", [(0, GOOD)], "virtual"),
+        ("vda", "", [(1, said("/dev/vda: Unable to detect device type"))], "virtual"),
+        ("mmcblk0", "", [], "card"),
+    ],
+)
+async def test_the_service_says_why_there_is_no_result(drive, model, answers, code, tmp_path):
+    box = Smartctl(*answers)
+    box.plug(SimDisk(drive))
+    box.files[f"/sys/block/{drive}/device/model"] = model
+    service = SimPrivilegedService(tmp_path / "sock", box, {os.getuid()}, idle=300)
+    reading = await ask_drive(PrivilegedClient(service.path), None, drive, False)
+    await asyncio.to_thread(service.end)
+    assert not reading.is_conclusive and code_of(reading.detail) == f"smart.{code}"
+    assert translate_message("fr", reading.detail) != reading.detail
 
 
 def test_only_a_whole_disk_is_read():
@@ -250,6 +277,23 @@ async def test_a_sleeping_drive_is_read_once_it_has_been_used(tmp_path):
     world.readings["sdb"] = warned("failed self-assessment")
     assert await world.after(15) == ["sdb"] and world.asked == [("sdb", True)]
     assert backup.health.failure_signs == "SMART: failed self-assessment"
+
+
+@pytest.mark.parametrize("verdict", [Verdict.ASLEEP, Verdict.FAILED])
+async def test_an_old_result_gives_way_to_the_reason_why_there_is_no_new_one(tmp_path, verdict):
+    world = World(tmp_path, sda=PASSED)
+    disk = world.add("sda")
+    for seconds, reading, shown in (
+        (15, PASSED, Verdict.PASSED),
+        (STALE_SECONDS - DAY_SECONDS, Reading(verdict), Verdict.PASSED),
+        (DAY_SECONDS, Reading(verdict), verdict),
+        (DAY_SECONDS, PASSED, Verdict.PASSED),
+        (DAY_SECONDS, Reading(Verdict.UNKNOWN), Verdict.UNKNOWN),
+        (STALE_SECONDS, ASLEEP, Verdict.UNKNOWN),
+    ):
+        world.readings["sda"] = reading
+        await world.after(seconds)
+        assert (disk.smart[0].reading.verdict, disk.state) == (shown, DiskState.WORKING)
 
 
 async def test_a_warning_ends_only_when_every_drive_has_passed(tmp_path):

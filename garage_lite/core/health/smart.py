@@ -15,9 +15,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.text.coded import coded
+
 DAY_SECONDS: Final = 86_400.0
 RETRY_SECONDS: Final = 600.0
 """The pause after a reading that failed, and between two readings that I/O errors ask for."""
+STALE_SECONDS: Final = 7 * DAY_SECONDS
+"""For how long a result stands for a drive that is asleep or does not answer."""
 
 FAILED_ASSESSMENT: Final = "failed self-assessment"
 _SECTOR_ATTRIBUTES: Final = {
@@ -71,7 +75,7 @@ class Reading(NamedTuple):
 
 
 class DriveReading(NamedTuple):
-    """The last reading of a drive that had a result, or else the last attempt."""
+    """The reading of a drive that the owner is shown. See `replaces`."""
 
     drive: str
     """The device name under /dev, or "" if no drive was found."""
@@ -113,7 +117,19 @@ def reading_of(report: Mapping[str, Any]) -> Reading:
         return Reading(Verdict.WARNING, _worded(found), model)
     if report.get("smart_status", {}).get("passed") is True:
         return Reading(Verdict.PASSED, "", model)
-    return Reading(Verdict.UNKNOWN, "the disk or its adapter reports no health", model)
+    support = report.get("smart_support", {})
+    if support.get("available") and support.get("enabled") is False:
+        return Reading(Verdict.UNKNOWN, coded("smart.off", "SMART is off on the disk"), model)
+    why = coded("smart.silent", "the disk or its adapter reports no health")
+    return Reading(Verdict.UNKNOWN, why, model)
+
+
+def replaces(shown: Reading, age_s: float, new: Reading) -> bool:
+    """Return whether the owner is shown a new reading instead of one of this age."""
+    if new.verdict in (Verdict.ASLEEP, Verdict.FAILED) and shown.is_conclusive:
+        return age_s >= STALE_SECONDS
+    # An adapter that passes no SMART can't tell either whether its drive is asleep.
+    return not (new.verdict is Verdict.ASLEEP and shown.verdict is Verdict.UNKNOWN)
 
 
 def warning_of(readings: Iterable[Reading], known: str) -> str:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskStatus, with_stopped_store
 from garage_lite.core.health.smart import DriveReading
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.coded import code_of, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -75,11 +75,14 @@ def named_disk(context: AdminContext, name: str) -> list[Disk]:
 
 
 def _smart_json(found: DriveReading) -> LocalListDisksResponseDisksInnerSmartInner:
+    detail = found.reading.detail
+    if detail and not code_of(detail):  # The console translates this field only with a code.
+        detail = coded("smart.other", "{why}", why=detail)
     return {
         "device": found.drive,
         "model": found.reading.model,
         "verdict": found.reading.verdict.value,
-        "detail": found.reading.detail,
+        "detail": detail,
         "time": format_date(found.at_ms),
     }
 

@@ -277,6 +277,10 @@ class Machine(Protocol):
         `problem` set."""
         ...
 
+    async def why_unwatched(self, path: str) -> str:
+        """Return why the disk of a probed directory gives no SMART result, or "" if it does."""
+        ...
+
     async def set_up(self, plan: SetupPlan) -> ContinuedNode | None:
         """Write the configuration, start the node and assign its role in the layout.
 

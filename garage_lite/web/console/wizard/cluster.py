@@ -10,6 +10,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.records import loads
 from garage_lite.core.wire.pairing.invitation import decode, encode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -109,7 +110,7 @@ def _page(
     )
     plain = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
     body = (
-        f"{notice(failure, 'bad') if failure else ''}{_speed_notice(ctx, speed)}"
+        f"{notice(failure, 'bad') if failure else ''}{_disk_notices(ctx, speed)}"
         '<form class="card stack wide" method="post" action="/setup/cluster">'
         f'<fieldset class="stack"><legend class="hidden-text">{escape(t("cluster.title"))}</legend>'
         f'{tiles}</fieldset><div class="join">'
@@ -132,14 +133,15 @@ def _page(
     return step_page(ctx, "cluster", body, status=status, scripts=("kit.js",))
 
 
-def _speed_notice(ctx: RequestContext, speed: int) -> str:
+def _disk_notices(ctx: RequestContext, speed: int) -> str:
     if not speed:
         return ""
     slow = speed < SLOW_BYTES_PER_SECOND
     speed_text = size_text(ctx.language, speed)
+    why = loads(ctx.progress.drafts.get("unwatched", "{}").encode()).get("why")
     return notice(
         ctx.t("disk.slow" if slow else "disk.speed", speed=speed_text), "warn" if slow else "good"
-    )
+    ) + (notice(ctx.t("replace.unwatched", why=why)) if why else "")
 
 
 ROUTES: Final = (

@@ -96,9 +96,11 @@ async def _refuse_backup_disk(ctx: RequestContext, disk: HostDisk) -> None:
 
 
 def health_tag(ctx: RequestContext, disk: HostDisk | None) -> str:
-    """Return the markup for a disk's self-reported health, or "" if it reports none."""
-    if disk is None or not disk.health:
+    """Return the markup for a disk's self-reported health, or "" if the disk was not asked."""
+    if disk is None:
         return ""
+    if not disk.health:
+        return f'<span class="tag">{escape(ctx.t("disk.no_health"))}</span>'
     text = ctx.t(f"disk.{disk.health}")
     if disk.celsius is not None:
         text += f", {disk.celsius}\N{NO-BREAK SPACE}°C"

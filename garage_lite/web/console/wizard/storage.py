@@ -12,6 +12,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.records import dumps
 from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -61,6 +62,7 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
         capacity=str(capacity),
         holds=place.existing_node,
         speed=speed,
+        unwatched=dumps({"why": await ctx.machine.why_unwatched(path)}).decode(),
         backup="",
     )
     return see_other(ctx.progress.page())

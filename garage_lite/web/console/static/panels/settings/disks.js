@@ -12,6 +12,7 @@ import { BoxJob, NodeJob } from "./disk-job.js";
 const POLL_SECONDS = 5;
 const TONES = { working: "good", full: "warn", failing: "warn", emptying: "", emptied: "" };
 const SMART_TONES = { passed: "good", warning: "bad" };
+const SMART_OLD_MS = 2 * 24 * 3600 * 1000;
 
 async function readDisks() {
   const [all, own] = await Promise.all([
@@ -105,6 +106,7 @@ function Disk({ disk, node, box, reload, children }) {
       <span class="soft">${disk.roles.map((role) => t(`replace.role_${role}`)).join(", ")}</span>
     </div>
     ${[...reasons].map((each) => html`<p key=${each} class="small-text">${serverText(each)}</p>`)}
+    ${(isInUse || verdicts.length > 0) && html`<${Unwatched} smart=${smart} />`}
     ${disk.since && html`<p class="soft small-text">${t("trouble.since", { when: dateTime(disk.since) })}</p>`}
     ${
       isInUse &&
@@ -122,6 +124,19 @@ function Disk({ disk, node, box, reload, children }) {
       }
     </div>
   </div>`;
+}
+
+/** Says why a drive has no SMART result, or when an old result is from. */
+function Unwatched({ smart }) {
+  const texts = smart.map(({ verdict, detail, time }) => {
+    if (verdict === "unknown") return t("replace.unwatched", { why: detail });
+    if (verdict === "failed") return t("replace.smart_failed", { why: detail });
+    if (verdict === "asleep") return t("replace.smart_asleep");
+    const isOld = Date.now() - Date.parse(time) > SMART_OLD_MS;
+    return isOld && t("replace.smart_old", { when: dateTime(time) });
+  });
+  const shown = smart.length ? new Set(texts.filter(Boolean)) : [t("replace.smart_unread")];
+  return [...shown].map((each) => html`<p key=${each} class="soft small-text">${each}</p>`);
 }
 
 /** An appliance has pages for them. Any other node needs a command, or its own console. */
