@@ -13,6 +13,7 @@ uses `join` and `restore`.
     disk_job          replaces or removes a disk, step by step
     disk_plan         what that involves, and how garage.toml changes
     disk_checks       what is checked before it begins
+    disk_room         the room that it needs
     metadata_copy     copies the metadata to another disk, also from a failing one
     remounts          has a file system that failed checked and mounted again
     config_edit       changes one setting in the text of garage.toml

@@ -5,35 +5,125 @@ disk_plan.py has already refused what is impossible. All calls block.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 from garage_lite.appliance import disk_plan
-from garage_lite.appliance.data_locations import DATA, own_storage, write_and_read
+from garage_lite.appliance.data_locations import DATA, METADATA, own_storage, write_and_read
+from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.foreign import own_names
+from garage_lite.core.disk.fs.mounts import MEMORY, storage_of
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.text.coded import coded
+from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, is_within, parent_of
+from garage_lite.services.backup.sources.mounts import known_mounts
 from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
 
 _TEST_BYTES: Final = 4096
+_FOLDERS_MAX: Final = 500
 
 
-def check_plan(host: Host, text: str, plan: DiskPlan, *, force: bool, appliance: str) -> None:
+def check_plan(
+    host: Host, text: str, plan: DiskPlan, *, force: bool, appliance: str, is_begun: bool = False
+) -> None:
     """Raise GarageLiteError unless the job may begin. `text` is the content of garage.toml.
 
     With `force`, the owner insists on a folder for which this raises DoubtfulTarget. `appliance` is
-    the directory of the appliance that runs the node, or "".
+    the directory of the appliance that runs the node, or "". `is_begun` means that the node is
+    emptying the disk already, or has done so.
     """
-    if folder := new_folder(host, text, plan):
-        if not force and (doubt := _doubt(host, plan, folder, appliance)):
-            raise DoubtfulTarget(doubt)
-        _check_writable(host, plan.target or plan.new_metadata)
+    if not is_begun or disk_plan.changes_to_begin(host, text, plan):
+        _check_new_places(host, text, plan, force, appliance)
     if appliance:  # The owner of any other node can edit garage.toml.
         if disk_plan.is_copied(host, plan):  # garage.toml was changed back by hand
             refuse_moved_metadata(host.files, plan.metadata)
         text = disk_plan.with_changes(text, disk_plan.changes_to_begin(host, text, plan))
         disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
+
+
+def _check_new_places(host: Host, text: str, plan: DiskPlan, force: bool, appliance: str) -> None:
+    from garage_lite.appliance.disk_room import check_room  # imported on first use
+
+    metadata, listed = disk_plan.directories(text)
+    usable = disk_plan.usable_directories(host, listed, plan.data) if plan.data else []
+    homes = list(filter(None, [*([plan.target] if plan.target else usable), plan.new_metadata]))
+    own = [host.resolve(path) for path in (metadata, *(each.path for each in listed))]
+    is_first_half = bool(disk_plan.changes_to_begin(host, text, plan))
+    if plan.target not in (each.path for each in listed):
+        _check_outside_nodes(host, plan.target, own[:1])
+    elif is_first_half and plan.target not in usable:
+        why = "{path} can't take the data."
+        raise DataDirError(coded("disk.job.bad_target", why, path=plan.target))
+    _check_outside_nodes(host, plan.new_metadata, own)
+    leaving = [metadata] if plan.is_missing else filter(None, (plan.data, plan.metadata))
+    before = [storage_of(host.files, host.resolve(path)) for path in leaving]
+    after = {home: storage_of(host.files, host.resolve(home)) for home in homes}
+    for home in homes:
+        if MEMORY in after[home] and not all(MEMORY in each for each in before):
+            why = "{path} is in memory, so a restart would lose its files. Choose a disk."
+            raise DataDirError(coded("replace.memory", why, path=home))
+    if is_first_half or plan.is_missing:  # Otherwise the node checks, and nothing changes before.
+        check_room(host, text, plan, [*homes, *usable], force=force)
+    folder = new_folder(host, text, plan)
+    if not force:
+        own += map(host.resolve, homes)
+        doubt = folder and (_doubt(host, plan, folder, appliance) or _other_node(host, folder, own))
+        if doubt := doubt or _own_backup(host, metadata, set().union(*before), after):
+            raise DoubtfulTarget(doubt)
+    if folder:
+        _check_writable(host, plan.target or plan.new_metadata)
+
+
+def _is_nodes(host: Host, path: str) -> bool:
+    return any(host.files.exists(f"{path}/{name}") for name in (MARKER_NAME, METALOG))
+
+
+def _check_outside_nodes(host: Host, new: str, allowed: Sequence[str]) -> None:
+    """A node would take the new directory for its own files, and may move or remove it."""
+    path = host.resolve(new or "/")
+    while (path := parent_of(path)) != "/":
+        if path not in allowed and _is_nodes(host, path):
+            text = "{path} is inside {other}, which holds a node's files. Choose another folder."
+            raise DataDirError(coded("replace.inside_node", text, path=new, other=path))
+
+
+def _other_node(host: Host, folder: str, own: Sequence[str]) -> str | None:
+    """Return a doubt if the folder has another node's directory, at most two levels down."""
+    with suppress(OSError):  # It may belong to root.
+        children = [f"{folder.rstrip('/')}/{n}" for n in host.files.names(folder) if n[-1] == "/"]
+        for child in children[:_FOLDERS_MAX]:
+            for path in (child[:-1], child + METADATA, child + DATA):
+                if not any(is_within(each, child) for each in own) and _is_nodes(host, path):
+                    text = "{path} contains {other}, which holds another node's files."
+                    return coded("replace.around_node", text, path=folder, other=path)
+    return None
+
+
+def _own_backup(
+    host: Host, metadata: str, before: set[str], after: Mapping[str, set[str]]
+) -> str | None:
+    """Return a doubt if files move to the physical disk of one of the node's backups.
+
+    `before` and `after` are results of `storage_of`. No other backup disk is asked.
+    """
+    from garage_lite.appliance.backup_search import search  # imported on first use
+
+    for backup, mount in known_mounts(host, metadata).items():
+        for home, storage in after.items():
+            if (storage - before) & storage_of(host.files, mount) and search(host.files, backup):
+                return _beside_backup(home, backup)
+    return None
+
+
+def _beside_backup(path: str, backup: str) -> str:
+    text = (
+        "{path} is on the disk with the backup in {backup}. If that disk failed, you would"
+        " lose both the files and that backup."
+    )
+    return coded("replace.backup_disk", text, path=path, backup=backup)
 
 
 def new_folder(host: Host, text: str, plan: DiskPlan) -> str:
@@ -67,11 +157,7 @@ def _doubt(host: Host, plan: DiskPlan, folder: str, appliance: str) -> str | Non
         text = "{path} is on the same file system as {disk}. Name a folder on the new disk."
         return coded("replace.old_disk", text, path=folder, disk=plan.disk)
     if mount != "/" and (backups := search(host.files, mount)):
-        text = (
-            "{path} is on the disk with the backup in {backup}. If that disk failed, you would"
-            " lose both the files and that backup."
-        )
-        return coded("replace.backup_disk", text, path=folder, backup=backups[0].path)
+        return _beside_backup(folder, backups[0].path)
     return None
 
 

@@ -168,12 +168,10 @@ class DiskJobRunner:
         if plan.is_missing and not is_gone:
             text = "The disk of {path} can't be read. Connect it, or confirm that it is gone."
             raise DataDirError(coded("disk.job.unavailable", text, path=plan.data))
-        if is_gone and plan.data and not plan.is_missing:
-            reports = await self._node_reports()  # The node judges a disk that it is emptying.
-            report = last_report(reports or [], plan.data)
-            if reports is not None and (not report or report["state"] in ("canceled", "failed")):
-                text = "The disk of {path} is not gone. Remove it normally, which copies its data."
-                raise DataDirError(coded("disk.job.not_gone", text, path=plan.data))
+        # The node judges a disk that it is emptying.
+        if is_gone and plan.data and not (plan.is_missing or await self._is_begun(plan)):
+            text = "The disk of {path} is not gone. Remove it normally, which copies its data."
+            raise DataDirError(coded("disk.job.not_gone", text, path=plan.data))
 
     async def check(self, plan: DiskPlan, *, is_gone: bool, force: bool) -> None:
         """Refuse a job that must not begin. Checks of the disks belong in `check_plan`."""
@@ -181,7 +179,12 @@ class DiskJobRunner:
         host, text = self._host, await asyncio.to_thread(self._settings.read)
         appliance = self._directory if self._is_appliance else ""
         work = partial(check_plan, host, text, plan, force=force, appliance=appliance)
-        await _within_deadline(work, plan.target or plan.new_metadata)
+        work = partial(work, is_begun=await self._is_begun(plan))
+        await _within_deadline(work, plan.target or plan.new_metadata or plan.data)
+
+    async def _is_begun(self, plan: DiskPlan) -> bool:
+        report = last_report(await self._node_reports() or [], plan.data)
+        return report is not None and report["state"] not in ("canceled", "failed")
 
     async def new_job(self, plan: DiskPlan, is_gone: bool, accepts_loss: bool) -> DiskJob:
         """Return a job at the first step that is left, whose new directories exist."""

@@ -17,7 +17,6 @@ from garage_lite.appliance.data_locations import DATA, METADATA
 from garage_lite.config.paths import absolute_path
 from garage_lite.config.schema import ROOT_KEYS, parse_section
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
-from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.disk.block.directories import is_unused, offer_directory, read_marker
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.foreign import own_names
@@ -97,7 +96,7 @@ def plan_disk(
     data = _old_data(host, old or metadata, metadata, [each.path for each in listed])
     kept = [each.path for each in listed if each.path != data]
     target = _target(host, new, data, kept) if new else ""
-    usable = [each.path for each in listed if each.path != data and _is_usable(host, each)]
+    usable = usable_directories(host, listed, data)
     if not (target or usable):
         raise DataDirError(
             coded(
@@ -112,8 +111,6 @@ def plan_disk(
         plan = replace(plan, new_metadata=metadata)
         _check_new_metadata(host, plan)
     others = {path: f"{metadata}/moved-{name}" for path, name in plan.others.items()}
-    if data and (plan.metadata or (target and target not in kept)):  # Otherwise the node checks.
-        _check_room(host, data, [target, *usable] if target else usable)
     return replace(plan, target=target if data else "", others=others)
 
 
@@ -169,9 +166,10 @@ def _occupied(path: str) -> DataDirError:
     )
 
 
-def _is_usable(host: Host, directory: DataDirectory) -> bool:
-    marker = f"{directory.path}/{MARKER_NAME}"
-    return not directory.read_only and host.files.exists(marker) and host.may_write(directory.path)
+def usable_directories(host: Host, listed: Sequence[DataDirectory], old: str) -> list[str]:
+    """Return the data directories besides `old` that are connected and take writes."""
+    paths = [each.path for each in listed if each.path != old and not each.read_only]
+    return [p for p in paths if host.files.exists(f"{p}/{MARKER_NAME}") and host.may_write(p)]
 
 
 def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bool]:
@@ -235,17 +233,6 @@ def is_copied(host: Host, plan: DiskPlan) -> bool:
     files, new = host.files, plan.new_metadata
     is_moved = bool(new) and moved_to(files, plan.metadata) == new
     return is_moved and not files.exists(f"{new}/{UNFINISHED_NAME}")
-
-
-def _check_room(host: Host, data: str, receivers: Sequence[str]) -> None:
-    files, needed = host.files, 0
-    with suppress(OSError):  # The node finds out what can't be read.
-        for name in files.names(f"{data}/{FOLDER}"):
-            needed += files.allocated_bytes(f"{data}/{FOLDER}/{name}")
-    existing = [nearest_existing(files, path) for path in receivers]
-    free = sum({files.device(path): files.free_bytes(path) for path in existing}.values())
-    if free < needed:
-        raise no_room(receivers[0], needed, free)
 
 
 def no_room(path: str, needed: int, free: int) -> DataDirError:

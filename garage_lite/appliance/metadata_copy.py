@@ -120,6 +120,11 @@ class MetadataCopy:
                     self.discard()
                 raise
 
+    def needed_bytes(self) -> int:
+        """Return the free space that `run` requires, or 0 if there is nothing to copy."""
+        sizes = [entry.size or 0 for entry in self._entries()]
+        return sum(sizes) + _SPARE_BYTES * bool(sizes)
+
     def run(self, report: Callable[[int], None]) -> list[str]:
         """Make a durable copy, and return the paths of the files that are incomplete in it.
 

@@ -15,6 +15,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import SetupPlan
 from tests.disks.faulty_files import FaultyFiles
+from tests.disks.machine import MOUNTINFO
 from tests.waiting import until_async
 
 
@@ -54,6 +55,12 @@ class Box:
     def boot(self):
         self.jobs = DiskJobRunner(self.host, self.settings, self)
         self.repairs = JobRunner(self.host, self.settings, self.resume, self.jobs)
+
+    def show_mounts(self, text):
+        """Let the box read this instead of the machine's table of mounts."""
+        (shown := self.root / "mountinfo").write_text(text)
+        real = self.files.open
+        self.files.open = lambda path, mode: real(str(shown) if path == MOUNTINFO else path, mode)
 
     def loaded(self):
         return load(str(self.config), GlobalFlags())

@@ -40,6 +40,8 @@ class FaultyDisk:
         """How often it came back, as another device. Files opened before that stay unusable."""
         self.bad_bytes = set()
         """The (path, offset) of bytes that can't be read."""
+        self.bad_content = None
+        """A read fails if it would return these bytes, wherever they were written."""
         self.stray_writes = []
         """The paths that were to be created in the empty mount point."""
         self.waiting = 0
@@ -156,7 +158,10 @@ class _FaultyFile:
         self._check("read_at")
         if self._disk.is_bad(self._path, offset, length):
             raise _error(errno.EIO, self._path)
-        return self._file.read_at(offset, length)
+        data = self._file.read_at(offset, length)
+        if self._disk.bad_content and self._disk.bad_content in data:
+            raise _error(errno.EIO, self._path)
+        return data
 
     def read_cached(self, offset, length):
         disk = self._disk

@@ -18,7 +18,9 @@ from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.disk.moved_metadata import MOVED_NAME, UNFINISHED_NAME
+from garage_lite.core.limits import MIB
 from garage_lite.services.backup.repository.root import ROOT
+from garage_lite.services.backup.sources.mounts import remember_mount
 from garage_lite.web.console.wizard import replace_disk
 from garage_lite.web.i18n import translate
 from tests.appliance.failing_box import Box, contents
@@ -55,7 +57,7 @@ class Console:
 
     async def ask(self, old, new, *flags):
         """Return whether the job was refused or has failed, and what was said."""
-        values = {"gone": "yes", "force": str(new)}
+        values = {"gone": "yes", "force": str(new) or "yes"}
         fields = {"place": str(new)} | {k: v for k, v in values.items() if k in flags}
         handler = replace_disk.replace if new else replace_disk.remove
         if "accept-loss" in flags:
@@ -145,7 +147,42 @@ def other_bytes(box):
     box.files.open = opened
 
 
+def in_memory(box):
+    (box.root / "memory").mkdir()
+    mounts = f"1 1 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:9 / {box.root}/memory rw - tmpfs none rw"
+    box.show_mounts(mounts)
+    return {"new": box.root / "memory"}
+
+
+def own_backup_nearby(box):
+    """The backup is too deep for the search, and on another partition of the new disk."""
+    create(box.root / "usb/a/b/c" / ROOT)
+    remember_mount(box.host, f"{box.old}/meta", f"{box.root}/usb/a/b/c", f"{box.root}/usb")
+    box.show_mounts(
+        f"1 1 0:7 / {box.new.parent} rw - zfs tank/new rw\n"
+        f"2 1 0:8 / {box.root}/usb rw - zfs tank/usb rw"
+    )
+
+
+def inside_node(name, new):
+    def arrange(box):
+        create(box.new / name)
+        (box.new / new).mkdir(exist_ok=True)
+        return {"new": box.new / new}
+
+    return arrange
+
+
+def little_room(box):
+    """The metadata fits with its spare 64 MiB, and so would the data, but not both."""
+    (box.old / "data/packs/1").write_bytes(bytes(2 * MIB))
+    create(box.old / "data/00/01/block")
+    box.files.free_bytes, box.files.total_bytes = lambda _: 74 * MIB, lambda _: 100 * MIB
+
+
 DOUBTS = {
+    "which holds another node's files.": lambda box: create(box.new / "b/data" / MARKER_NAME),
+    "usb/a/b/c. If that disk failed": own_backup_nearby,
     "is an empty folder on the system disk. Is the new disk mounted there?": system_folder,
     "Name a folder on the new disk.": old_disk_folder,
     "you would lose both the files and that backup.": lambda box: create(box.new / ROOT),
@@ -156,6 +193,10 @@ REFUSALS = DOUBTS | {
     "is where the data is now.": lambda box: {"new": box.old / "data/packs"},
     "already holds files.": lambda box: create(box.new / "meta/node_key"),
     "has too little free space": lambda box: setattr(box.new_disk, "is_full", True),
+    "are needed, and 77.6 MB are free": little_room,
+    "is in memory": in_memory,
+    "meta, which holds a node's files.": inside_node("meta/metalog/1", "meta"),
+    "data, which holds a node's files.": inside_node(f"data/{MARKER_NAME}", "data/packs"),
     "can't be written to: Read-only": lambda box: setattr(box.new_disk, "is_read_only", True),
     "its disk is faulty.": other_bytes,
     "The node's metadata is not at": lambda box: (box.old / "meta/metalog").rmdir(),
@@ -188,6 +229,38 @@ async def test_the_owner_can_overrule_a_doubt(owner, why) -> None:
     old, new = request_for(owner.box, DOUBTS[why])
     has_failed, said = await owner.ask(old, new, "force")
     assert not has_failed and owner.box.paths()[1] == [f"{new}/data"], said
+
+
+async def test_a_node_in_memory_may_move_to_memory(owner) -> None:
+    owner.box.show_mounts("1 1 0:9 / / rw - tmpfs none rw")
+    has_failed, said = await owner.ask(owner.box.old, owner.box.new)
+    assert not has_failed, said
+
+
+@pytest.mark.parametrize("owner", [Console, BoxCommand], indirect=True)
+async def test_a_removal_onto_the_disk_of_a_backup_needs_consent(owner) -> None:
+    box = owner.box
+    await box.settings.add_data_directory(str(box.new))
+    create(box.new / "data" / MARKER_NAME)
+    own_backup_nearby(box)
+    before = contents(box.root)
+    is_refused, said = await owner.ask(box.old, "")
+    assert is_refused and "you would lose both" in said and contents(box.root) == before
+    assert "--force" in said or 'name="force"' in said
+    assert not (await owner.ask(box.old, "", "force"))[0]
+
+
+@pytest.mark.parametrize("owner", [BoxCommand, ServerCommand], indirect=True)
+async def test_a_stopped_node_refuses_at_once_what_it_would_refuse_later(owner) -> None:
+    box, owner.box.is_up = owner.box, False
+    before = contents(box.root)
+    assert "is not gone" in (await owner.ask(box.old, box.new, "gone"))[1]
+    assert contents(box.root) == before
+    await box.settings.add_data_directory(str(box.new))
+    (box.new / "data" / MARKER_NAME).unlink(missing_ok=True)
+    before = contents(box.root)
+    assert "can't take the data" in (await owner.ask(box.old, box.new))[1]
+    assert contents(box.root) == before
 
 
 @pytest.mark.parametrize("owner", [Console, BoxCommand], indirect=True)

@@ -7,6 +7,11 @@ import shutil
 
 import pytest
 
+from garage_lite.appliance.disk_room import check_room
+from garage_lite.core.disk.pack.compaction import RESERVE_MIB
+from garage_lite.core.limits import MIB
+from garage_lite.services.backup.host import Host
+from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
 from tests.cluster.load import BUCKET as CLUSTER_BUCKET
 from tests.cluster.load import ask, client_of
 from tests.cluster.processes import process_cluster
@@ -152,3 +157,45 @@ def test_peers_heal_once_they_are_back(tmp_path, fault):
         job = job_of(node)
         assert (job["unreadableBlocks"], job["healedBlocks"], job["lostFiles"]) == (1, 1, [])
         assert stored_blocks(node.directory / "new").keys() == peer.stored_blocks()
+
+
+@pytest.mark.tier("slow")
+def test_a_backup_beside_the_files_is_a_warning_even_while_it_is_paused(machine):
+    def warning():
+        done = command("-c", machine.config, "troubles")
+        return not done.returncode and f"The backup in {folder} is on the same disk" in done.stderr
+
+    folder = machine.usb / "backup"
+    assert not warning()
+    machine.asked("SetBackupSchedule", {"folder": str(folder), "intervalSeconds": 86_400})
+    until(warning)
+    machine.cli("backup", "pause")
+    machine.stop()
+    machine.start()
+    until(warning)
+    machine.asked("SetBackupSchedule", {"destination": str(folder), "remove": True})
+    assert not warning()
+
+
+@pytest.mark.tier("slow")
+def test_a_lost_disk_needs_room_for_what_can_come_back(machine):
+    def check(free_mib, text, force=False):
+        host = Host()
+        host.files.free_bytes, host.files.total_bytes = lambda _: free_mib * MIB, lambda _: 0
+        plan = DiskPlan(str(old), str(old), f"{machine.served}/data", is_missing=True)
+        check_room(host, text, plan, [plan.target], force=force)
+
+    old, text = machine.directory / "data", machine.config.read_text()
+    machine.call("PUT", "saved", os.urandom(3 * MIB))
+    check(RESERVE_MIB, text)  # Without a backup, nothing comes back.
+    machine.asked("SetBackupSchedule", {"folder": str(machine.usb), "intervalSeconds": 86_400})
+    until(lambda: (now := machine.asked("GetBackupStatus"))["lastGood"] and not now["isRunning"])
+    machine.call("PUT", "unsaved", os.urandom(3 * MIB))
+    in_cluster = text.replace("replication_factor = 1", "replication_factor = 3")
+    for then in (machine.stop, bool):
+        for config, needed_mib in ((text, 3), (in_cluster, 6)):
+            check(RESERVE_MIB + needed_mib + 1, config)
+            with pytest.raises(DoubtfulTarget, match="too little free space"):
+                check(RESERVE_MIB + needed_mib - 1, config)
+            check(RESERVE_MIB, config, force=True)
+        then()

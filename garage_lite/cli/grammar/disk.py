@@ -48,6 +48,7 @@ COMMANDS: Final = (
         DISK,
         value_option("--to", "DISK", "Fill this disk first"),
         *_JOB_OPTIONS,
+        flag("--force", "Go on even if the other disks hold a backup, or may be too small"),
         ON_NODE,
         run="remote.disk_replace:remove",
         examples=("/mnt/old", "/mnt/dead --gone --yes"),

@@ -209,7 +209,7 @@ async def _checked_plan(context: Context, runner: DiskJobRunner, old: str, new: 
     values = context.values
     plan = await runner.plan(old, new, keep_metadata=values["keep_metadata"])
     try:
-        await runner.check(plan, is_gone=values["gone"], force=values.get("force", False))
+        await runner.check(plan, is_gone=values["gone"], force=values["force"])
     except DoubtfulTarget as error:
         hint = "Nothing was changed. To use it anyway, add --force."
         raise CommandFailed(f"{error.message} {hint}") from error
@@ -248,9 +248,8 @@ async def _first_run(
         return int(bool(job.lost))
     words = ["garage-lite", *(["-c", source] if context.flags.config_file else []), "disk"]
     words += ["replace", plan.data, plan.target] if plan.target else ["remove", plan.data]
-    words += [
-        f"--{n}".replace("_", "-") for n in ("keep_metadata", "gone", "yes") if context.values[n]
-    ]
+    flags = ("keep_metadata", "gone", "yes", "force")
+    words += [f"--{name}".replace("_", "-") for name in flags if context.values[name]]
     print(f"The data has not moved yet. Next, {start} the node, and move it while the node serves:")
     print(f"  {shlex.join(words)}")
     return int(bool(job.lost))

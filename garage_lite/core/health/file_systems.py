@@ -1,7 +1,8 @@
-"""The file systems on which an acknowledged write may not survive a power cut.
+"""The file systems on which an acknowledged write may not survive a power cut, or whose failure
+would also destroy the only backup.
 
-Such a file system is the owner's choice and does not change while the node runs. It is therefore a
-warning and no health condition: it raises no alert, and changes no exit code or health status.
+Such a file system is the owner's choice. It is therefore a warning and no health condition: it
+raises no alert, and changes no exit code or health status.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ class Risk(Enum):
     """A mount option turns flushes off, or directories can't be synced."""
     UNVERIFIED = "unverified"
     """A server or a program receives the flushes, and the node can't see what it does with them."""
+    ONLY_BACKUP = "only_backup"
+    """Every backup is on a physical disk that also holds data or metadata of the node."""
 
 
 class FileSystemWarning(NamedTuple):

@@ -13,6 +13,8 @@ from tests.disks.table.site import ALERT_SECONDS, Site
 ONLY, ADDED, BACKUP, MEMBER = "only disk", "added disk", "backup disk", "one node of three"
 BAD, BURST, HANG, READ_ONLY = "bad sectors", "burst of EIO", "hang", "read-only"
 FULL, GONE, BACK = "full", "gone", "gone and back"
+BAD_NEW = "new disk fails reads"
+"""The disk is sound, but the one that is to replace it loses what is written to it."""
 
 CHECK_SECONDS = 35
 """Longer than the interval of a node's check for problems."""
@@ -84,6 +86,7 @@ TABLE = {
         FULL:      (no_room(NO_SPACE),   no_room(NO_SPACE),   NO_SPACE,   "see_buckets"),
         GONE:      (refuses(UNPLUGGED),  DOWN,                FAILED,     "restore_backup"),
         BACK:      (only_reads(STOPPED), works(FAILING),      FAILED,     "acknowledge_disk"),
+        BAD_NEW:   (works(FAILING),      works(FAILING),      FAILING,    "replace_disk"),
     },
     ADDED: {
         BAD:       (partly(LOSS),        partly(LOSS),        LOSS,       "replace_disk"),
@@ -111,6 +114,7 @@ TABLE = {
         FULL:      (works(NO_SPACE),     works(NO_SPACE),     NO_SPACE,   "see_buckets"),
         GONE:      (works(UNPLUGGED),    DOWN,                FAILED,     "replace_disk"),
         BACK:      (works(STOPPED),      works(FAILING),      FAILED,     "acknowledge_disk"),
+        BAD_NEW:   (works(FAILING),      works(FAILING),      FAILING,    "replace_disk"),
     },
 }
 # fmt: on
@@ -177,6 +181,7 @@ class Trial:
             FULL: lambda: disk.set_full(True),
             GONE: disk.unplug,
             BACK: disk.unplug,
+            BAD_NEW: self._move_to_faulty_disk,
         }[self.fault]()
         self._alerts_due = site.machine.now() + ALERT_SECONDS
         self._use_disk()
@@ -188,6 +193,20 @@ class Trial:
             disk.plug()
         if self.role == BACKUP and self.fault in (BURST, BACK):
             assert site.back_up()
+
+    def _move_to_faulty_disk(self):
+        """From here on, the new disk is the faulty one."""
+        node, self.sound, self.disk = self.node, self.disk, self._new_disk("second-hand")
+        self.disk.spoil_content(self.site.photos[self.old[0]][1000:1008])
+        node.stop()
+        node.wait_for_end()
+        said = node.cli("disk", "replace", self.sound.path, self.disk.path)
+        node.restart()
+        said = node.cli(*shlex.split(said.splitlines()[-1])[3:], status=1)
+        assert f"The new disk, {self.disk.path}/data, is faulty" in said, said
+        assert "can be unplugged" not in said + node.cli("disk", "status") + node.cli("events")
+        node.cli("disk", "cancel", self.sound.path)
+        self.disk.uncache()
 
     def _use_disk(self):
         """An idle disk sleeps, so a fault is noticed only when something needs the disk."""
@@ -332,6 +351,9 @@ class Trial:
         if self.fault != GONE:
             assert "can be unplugged" in said, said
             self.disk.unplug()
+        if self.fault == BAD_NEW:
+            assert "can be unplugged" in node.cli("disk", "remove", self.sound.path)
+            self.sound.unplug()
         for key in self.lost:
             assert self.site.delete(node, key) == 204
         if is_lossy:

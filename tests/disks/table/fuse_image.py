@@ -28,7 +28,10 @@ def answer(image, operation, request, faults):
         if faults["is_failing"] or is_bad:
             raise OSError(errno.EIO, "")
         if operation == READ:
-            return os.pread(image, length, offset)
+            data, bad = os.pread(image, length, offset), faults.get("bad_content")
+            if bad and bytes.fromhex(bad) in data:
+                raise OSError(errno.EIO, "")
+            return data
         return struct.pack("=I4x", os.pwrite(image, request[TRANSFER.size :], offset))
     size = os.fstat(image).st_size
     fixed = {

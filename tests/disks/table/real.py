@@ -57,6 +57,10 @@ class RealDisk:
         self._must("fsfreeze", "--unfreeze", str(self.path))
         self._set(bad_bytes=[block * BLOCK_BYTES])
 
+    def spoil_content(self, content):
+        """Fail every read of these bytes, wherever they are written."""
+        self._set(bad_content=content.hex())
+
     def set_failing(self, is_failing):
         self._set(is_failing=is_failing)
 

@@ -49,6 +49,9 @@ class SimulatedDisk:
     def spoil(self, file, offset):
         self._set(bad_bytes={(str(file), offset)})
 
+    def spoil_content(self, content):
+        self._set(bad_content=content)
+
     def set_failing(self, is_failing):
         self._set(is_dead=is_failing)
 

@@ -258,7 +258,7 @@ class BlockDirectory:
             return False
         if f"{FOLDER}/" in files.names(self.path):
             files.names(f"{self.path}/{FOLDER}")  # No pack is found without this list.
-        self.reserve_bytes = self.disk.reserve_bytes = _reserve(files, self.path, self._reserve)
+        self.reserve_bytes = self.disk.reserve_bytes = reserve_of(files, self.path, self._reserve)
         self.keeps_partial_extents = files.keeps_partial_extents(self.path)
         if not self.read_only:
             self._try_writing(files)
@@ -498,7 +498,8 @@ def reclaim_directories(
     return paths
 
 
-def _reserve(files: Files, path: str, configured: int | None) -> int:
+def reserve_of(files: Files, path: str, configured: int | None = None) -> int:
+    """Return the bytes that a data directory leaves free."""
     if configured is not None:
         return configured
     return min(RESERVE_BYTES_MAX, files.total_bytes(path) // RESERVE_PART)

@@ -10,6 +10,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Final
 
+from garage_lite.core.health.file_systems import Risk, risk_of
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 
@@ -29,6 +30,10 @@ _DISK_FILE_SYSTEMS: Final = frozenset(
         "zfs",
     }
 )
+MEMORY: Final = "memory"
+_IN_MEMORY: Final = re.compile(r"z?ram\d+")
+_LOOPS_MAX: Final = 3
+"""An image can be mounted over its own folder, and then seems to hold itself."""
 _SMALL_READ: Final = 4096
 _OCTAL: Final = re.compile(r"\\([0-7]{3})")
 
@@ -97,8 +102,8 @@ def _mount_of(files: Files, path: str, number: int | None) -> tuple[str, str, li
             continue
         point = _unescaped(fields[4]).rstrip("/") + "/"
         # The device tells a mount from one that it hides. A btrfs subvolume has its own number.
-        rank = (fields[2] == device, len(point))
-        if f"{path}/".startswith(point) and rank >= best:
+        rank = (fields[2] == device, len(point) * f"{path}/".startswith(point))
+        if any(rank) and rank >= best:
             best, found = rank, (device or fields[2], point[:-1] or "/", source[:3])
     return found
 
@@ -107,6 +112,29 @@ def drives_holding(files: Files, path: str) -> list[str]:
     """Return the names of all whole disks below a path without links, through partitions, LVM,
     dm-crypt, md and btrfs. There are none for a network file system or ZFS."""
     device, _, (kind, source, _) = _mount_of(files, path, _device_number(files, path))
+    return _drives_of(files, device, kind, source)
+
+
+def storage_of(files: Files, path: str, number: int | None = None, depth: int = 0) -> set[str]:
+    """Return names for all that a path depends on: its file system, its ZFS pool and
+    its drives, also those below a loop device, or MEMORY. Paths with a common name fail together.
+
+    `number` is that of its file system. Without it, the path must have no links. No disk is asked,
+    so none wakes up or hangs.
+    """
+    device, _, (kind, source, _) = _mount_of(files, path, number)
+    found = {device, f"zfs {source.partition('/')[0]}" if kind == "zfs" else ""} - {""}
+    drives = _drives_of(files, device, kind, source)
+    if risk_of(kind, ()) is Risk.MEMORY or any(map(_IN_MEMORY.fullmatch, drives)):
+        return found | {MEMORY}
+    for drive in drives:
+        image = _text(files, f"/sys/block/{drive}/loop/backing_file", _SMALL_READ).strip()
+        if image and depth < _LOOPS_MAX:
+            found |= storage_of(files, image, None, depth + 1)
+    return found.union(drives)
+
+
+def _drives_of(files: Files, device: str, kind: str, source: str) -> list[str]:
     name = _block_name(files, f"/sys/dev/block/{device}") or _source_name(files, source)
     names = [name] if name else []
     for each in _entries(files, "/sys/fs/btrfs") if kind == "btrfs" else ():
@@ -202,12 +230,9 @@ def disk_holding(files: Files, path: str) -> str:
 
 
 def shares_disk(files: Files, first: str, second: str) -> bool:
-    """Return whether two paths are on one file system, or on partitions of one disk."""
-    number = _device_number(files, first)
-    if number is not None and number == _device_number(files, second):
-        return True
-    disk = disk_holding(files, first)
-    return bool(disk) and disk == disk_holding(files, second)
+    """Return whether two paths are on one file system, or on one physical disk."""
+    one, other = (storage_of(files, path, _device_number(files, path)) for path in (first, second))
+    return not one.isdisjoint(other)
 
 
 def model(files: Files, device: str) -> str:

@@ -10,14 +10,19 @@ import importlib
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.disk.monitor import Disk, Disks
 from garage_lite.core.disk.monitored_files import MonitoredFiles
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, NotAllowedHere
+from garage_lite.core.errors import (
+    DiskNotResponding,
+    GarageLiteError,
+    InvalidArgument,
+    NotAllowedHere,
+)
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
     IS_TRIAL,
@@ -230,6 +235,12 @@ class FolderDisks:
         addresses = list(self._scheduled)
         self.keep_only([each for each in addresses if each != address])
         self.keep_only(addresses)
+
+    async def measure_once(self, address: str) -> None:
+        """Find out which disk a scheduled folder is on, even if it is busy or paused for weeks."""
+        if (disk := self._scheduled.get(address)) is not None and disk.space.device is None:
+            with suppress(OSError, DiskNotResponding):  # A run reports the failing disk.
+                await disk.run(disk.look)
 
     def is_missing(self, address: str) -> bool:
         """Return whether the disk of a scheduled folder was absent when it was last looked at."""

@@ -218,6 +218,7 @@ class Runner:
         self.job = known.node.workers.runner.start_job(job)
 
     async def _work(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        await self._known.disks.measure_once(self.address)
         try:
             with observing(self._note_traffic):
                 await with_sound_cache(work)
@@ -327,7 +328,9 @@ class Runner:
 
     async def _look(self) -> None:
         try:
-            if not (self.is_paused or Kind.VERIFICATION in self._requested):
+            if self.is_paused or Kind.VERIFICATION in self._requested:
+                await self._known.disks.measure_once(self.address)
+            else:
                 await self.look_at_folder()
             schedule = self._known.record.find(self.address)
             if schedule is not None and schedule.good_ms != self._good_ms and self.active is None:

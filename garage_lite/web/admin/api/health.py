@@ -223,7 +223,8 @@ class FileSystemWarning(TypedDict):
     fileSystem: str
     """Name of the file system"""
     risk: str
-    """`no_journal`, `journal_off`, `memory`, `overlay`, `no_flush` or `unverified`"""
+    """`no_journal`, `journal_off`, `memory`, `overlay`, `no_flush`, `unverified`, or `only_backup`
+    for backup folders on the node's own disk"""
 
 
 class ListClusterTroublesResponse(TypedDict):

@@ -6,10 +6,13 @@ for a node that is down or runs a release without GetNodeHealth.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from garage_lite.core.disk.fs.mounts import storage_of
+from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.health import file_systems
 from garage_lite.core.health.conditions import (
     BLOCKS_MISSING,
     DISK_FULL,
@@ -17,7 +20,7 @@ from garage_lite.core.health.conditions import (
     Observations,
     conditions,
 )
-from garage_lite.core.health.disks import Cause
+from garage_lite.core.health.disks import Cause, DiskRole, DiskState
 from garage_lite.core.health.events import HealthEvent, read_detail, still_open
 from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.kinds import REFUSES_WRITES, HealthCondition, kind_named
@@ -36,7 +39,7 @@ from garage_lite.web.admin.handlers.durability import file_system_json
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import detail_json
 from garage_lite.web.admin.handlers.health_probes import display_name, observe
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES, AdminContext
 from garage_lite.web.admin.protocol.operation import reads
 
 if TYPE_CHECKING:
@@ -85,9 +88,33 @@ def _report(
         "compactionError": seen.compaction_error,
         "resyncQueueLen": context.workers.resync.length,
         "fileSystemWarnings": [
-            file_system_json(each) for each in context.facts.file_system_warnings
+            file_system_json(each)
+            for each in (*context.facts.file_system_warnings, *_backups_beside_files(context))
         ],
     }
+
+
+def _backups_beside_files(context: AdminContext) -> Iterator[file_systems.FileSystemWarning]:
+    """Yield a warning if one disk's failure would destroy files and all their copies.
+
+    This uses the last measurements of the disks, and asks none of them.
+    """
+    layout, backups = context.layout.history.current, context.services.find(BACKUP_SCHEDULES)
+    if backups is None or min(layout.copies, layout.data_copies, len(layout.roles)) > 1:
+        return
+    scheduled = backups.record.destinations
+    counted = {each.address for each in [e for e in scheduled if e.good_ms] or scheduled}
+    present = [d for d in context.disks if d.space.total and d.state is not DiskState.EMPTIED]
+    folders = [d for d in present if d.role is DiskRole.BACKUP and d.path in counted]
+    if not folders or len(folders) < len(counted):  # The others are off-site or unplugged.
+        return
+
+    def storage(disk: Disk) -> set[str]:
+        return storage_of(context.disks.files, disk.path, disk.space.device)
+
+    shared = set.intersection(*map(storage, folders))
+    if any(shared & storage(each) for each in present if each.role is not DiskRole.BACKUP):
+        yield file_systems.FileSystemWarning(tuple(d.path for d in folders), "", Risk.ONLY_BACKUP)
 
 
 def backlog_bytes(report: LocalGetNodeHealthResponse) -> int:

@@ -129,7 +129,7 @@ async def replace(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def remove(ctx: RequestContext) -> web.StreamResponse:
-    machine, wrong = set_up_machine(ctx), ""
+    machine, wrong, inputs = set_up_machine(ctx), "", ""
     try:
         plan = await machine.disk_jobs.plan(ctx.request.query.get("disk", ""))
     except _ERRORS as error:
@@ -138,10 +138,12 @@ async def remove(ctx: RequestContext) -> web.StreamResponse:
         fields, ctx.audited["folder"] = await ctx.form(), plan.disk
         try:
             if not (wrong := await password_problem(ctx, fields)):
-                return await _begin(ctx, plan, fields)
+                return await _begin(ctx, plan, fields, bool(fields.get(_FORCE)))
+        except DoubtfulTarget as error:
+            wrong, inputs = _why(ctx, error), checkbox(_FORCE, ctx.t("replace.force"))
         except _ERRORS as error:
             wrong = _why(ctx, error)
-    return _form(ctx, "remove", plan, wrong)
+    return _form(ctx, "remove", plan, wrong, inputs)
 
 
 async def retry(ctx: RequestContext) -> web.StreamResponse:
