@@ -131,7 +131,8 @@ def create_backup(context: Context) -> None:
             "oldVersions": run.old_versions,
         }
     )
-    copied = f"Copied {created.copied_blocks} of {generation.summary.blocks} blocks"
+    blocks = generation.summary.blocks  # A run sends a block twice if the destination loses it.
+    copied = f"Copied {min(created.copied_blocks, blocks)} of {blocks} blocks"
     print(f"{copied}; {format_size(created.copied_bytes)} written.")
     if left_out := left_out_of(generation):
         print(f"These buckets were left out: {listed(left_out)}.")

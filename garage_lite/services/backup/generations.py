@@ -223,9 +223,15 @@ def _referred_blobs(rows: Iterable[Row]) -> list[bytes]:
 
 
 async def commit_generations(repository: Repository, writer: BlobWriter, root: Root) -> None:
-    """Replace the root, once all metadata that it leads to is durable in two packs."""
+    """Replace the root, once all metadata that it leads to is durable in two packs.
+
+    Raises FilesLost instead if a new listing shows a loss, or a suspect pack has not been read.
+    """
+    blobs = repository.blobs
+    losses = await blobs.scratch.run(blobs.index.losses)
     await store_twice(writer, root.generations)
     await writer.write_index()
+    await blobs.require_no_loss(losses)
     await repository.commit(replace(root, metadata_copies=2))
 
 

@@ -64,12 +64,15 @@ class Repair:
         else:
             is_read = await read_claimed(await named_suspects(blobs, note.paths), self._salvage)
             suspects = await unread_suspects(blobs, NAMES_MAX + 1)
-            for number in suspects:
-                await blobs.check_pack(number, self._advance)
+            await self.read_suspects()
             self._is_all_known = is_read and note.is_complete and len(suspects) <= NAMES_MAX
             if not (self._is_all_known or self._verify_later):
                 await blobs.check(self._advance, everything=True)
         self._losses = await blobs.scratch.run(blobs.index.losses)
+
+    async def read_suspects(self) -> None:
+        """Read every pack whose damage is not known exactly, so that no run relies on it."""
+        await self._blobs.check(self._advance, everything=False)
 
     async def _salvage(self, number: int) -> Checked:
         """Check a pack. If it is damaged, store its good blobs, or pruning would read it again."""

@@ -1,7 +1,7 @@
 """Adds a generation to a backup. The same code runs in the command and in the node.
 
-A run makes all new packs durable, then replaces the root, and only then removes what no generation
-needs. The packs of an interrupted run are found again by the next one.
+A run makes all new packs durable, lists the destination again, then replaces the root, and only
+then removes what no generation needs. The next run finds the packs of an interrupted one.
 
 A long first backup begins with a checkpoint: an incomplete generation that has all rows, and lacks
 the blocks that are still to be sent. Each block can therefore be restored as soon as it has
@@ -47,6 +47,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
     DestinationFull,
+    FilesLost,
 )
 from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
@@ -65,10 +66,6 @@ from garage_lite.units import format_size
 log = logging.getLogger(__name__)
 
 UNFINISHED: Final = "The first backup has not finished, and has only the data that was sent so far"
-_LONG_RUN_US: Final = 600 * 10**6
-_BYTES_PER_LISTED: Final = 3000
-"""A run lists the destination again before it commits, in case a pack was lost meanwhile. It does
-so if it was long, or has written so much for each pack that a listing adds a tenth at most."""
 _ATTEMPTS: Final = 3
 _CHECKPOINT_PACKS: Final = 2
 """A first backup of fewer packs has no checkpoint."""
@@ -127,7 +124,7 @@ async def create(
         async def attempt() -> Generation:
             await convert(repository, writer)
             await repair.find_damage(check_all=check_all)
-            return await run.add_generation()
+            return await run.add_generation(repair)
 
         generation = await with_room(repository, writer, attempt)
         copied_bytes, summary, seen = writer.written_bytes, generation.summary, repository.seen
@@ -137,6 +134,10 @@ async def create(
         await prune_if_due(repository, writer)
         if repository.seen != seen:
             await source.committed(address, repository.seen)
+        if writer.written_bytes != copied_bytes:  # The generation may depend on rewritten packs.
+            blobs = repository.blobs
+            await writer.settle()
+            await blobs.require_no_loss(await blobs.scratch.run(blobs.index.losses))
     if generation.is_complete:
         good = GoodBackup(summary.made_ms, address, summary.objects, generation.size)
         await source.succeeded(good._replace(left_out=tuple(left_out_of(generation))))
@@ -170,25 +171,20 @@ class _Run:
     retention: Retention | None
     copied_blocks: int = 0
 
-    async def add_generation(self) -> Generation:
-        """Store all that a new generation needs, and commit it."""
-        blobs, clock = self.repository.blobs, self.repository.host.clock
+    async def add_generation(self, repair: Repair) -> Generation:
+        """Store all that a new generation needs, and commit it. Send again what the destination
+        loses meanwhile."""
+        blobs = self.repository.blobs
         for _ in range(_ATTEMPTS):
+            await repair.read_suspects()
             losses = await blobs.scratch.run(blobs.index.losses)
-            began_us, written = clock.monotonic_us(), self.writer.written_bytes
-            generation = await self._write_changes(losses) or await self._write(None)
-            ((packs,),) = await blobs.scratch.query("SELECT count(*) FROM packs")
-            is_long = clock.monotonic_us() - began_us >= _LONG_RUN_US
-            if is_long or self.writer.written_bytes - written >= _BYTES_PER_LISTED * max(packs, 64):
-                await self.writer.flush()
-                if await blobs.has_lost_more():
-                    continue
-            await self._commit(generation)
-            if generation.is_complete:
-                await note_whole(blobs, generation, losses)
-            return generation
-        address = self.repository.location.address
-        raise BackupFailed(f"{address} keeps losing files during the run. Check its disk.")
+            with contextlib.suppress(FilesLost):
+                generation = await self._write_changes(losses) or await self._write(None)
+                await self._commit(generation)
+                if generation.is_complete:
+                    await note_whole(blobs, generation, losses)
+                return generation
+        raise FilesLost(self.repository.location.address)
 
     async def _write_changes(self, losses: int) -> Generation | None:
         try:

@@ -28,6 +28,7 @@ from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
     DestinationFull,
+    FilesLost,
     KeepsRemovedFiles,
     KnowsSpace,
     WrongPassphrase,
@@ -300,6 +301,9 @@ class Repository:
         except DestinationFull:  # That may be the error of the sync after the rename.
             self.is_root_unsure = await self.backend.read(name, 0, ROOT_BYTES_MAX) == data
             raise
+        if await self.backend.read(name, len(data) - 1, 2) != data[-1:]:  # No listing has its size.
+            self._destination.copies[name] = await self.backend.read(name, 0, ROOT_BYTES_MAX)
+            raise FilesLost(self.location.address)
         self.is_root_unsure = False
         self._current = [*self._current, name] if root is self.root else [name]
         self.root, self._destination.copies[name] = root, data

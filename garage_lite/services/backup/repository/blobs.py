@@ -40,7 +40,7 @@ from garage_lite.core.limits import (
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
-from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
+from garage_lite.services.backup.repository.backend import Backend, BackupDamaged, FilesLost
 from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.services.backup.repository.cache import GARBLED, Cache
 from garage_lite.services.backup.repository.index import SUSPECT, Index
@@ -222,14 +222,13 @@ class Blobs:
         self._is_listed = True
         self.is_index_damaged = await scratch.run(index.has_damaged_file)
 
-    async def has_lost_more(self) -> bool:
-        """List the destination again, and return whether it has lost a pack since the last time.
-
-        This is for the job that writes, once it has flushed.
-        """
-        before = await self.scratch.run(self.index.losses)
+    async def require_no_loss(self, losses: int) -> None:
+        """List the destination again. Raise FilesLost if it has lost anything since the index
+        counted `losses`, or a suspect is unread. This is for the job that writes, after a flush."""
         await self._refresh(to_write=True)
-        return await self.scratch.run(self.index.losses) != before
+        unread = f"SELECT 1 FROM packs WHERE is_suspect = {SUSPECT} AND kind < 2 LIMIT 1"
+        if await self.scratch.run(self.index.losses) != losses or await self.scratch.query(unread):
+            raise FilesLost(self.backend.address)
 
     async def _read_index_files(self) -> None:
         read = []
@@ -365,7 +364,7 @@ class Blobs:
 
     async def describe_damage(self, blob: bytes) -> str:
         """Say why a blob could not be read."""
-        for name, kind, *_ in await self.scratch.query(f"{_PLACES} WHERE blob = ?", blob):
+        for name, kind, *_ in await self.scratch.query(f"{_ALL_PLACES} WHERE blob = ?", blob):
             return f"{pack.path_of(kind, name)} is damaged or altered"
         return f"the file that held {blob.hex()[:16]} is missing or damaged"
 

@@ -34,7 +34,7 @@ from garage_lite.services.backup.repository.scratch import Scratch, ScratchFaile
 
 log = logging.getLogger(__name__)
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Raise it when a table changes. A file with another number is replaced."""
 GARBLED: Final = (TypeError, ValueError, LookupError, OverflowError, AttributeError, struct.error)
 """What a damaged row that SQLite has not noticed may cause."""

@@ -7,9 +7,10 @@
     totals     a checksum of `packs`, and how often something was lost
 
 A pack never changes and its name fixes its contents, so an entry can't become false. It counts only
-while its pack is in `packs`, and every run makes that table equal to a new listing. The ids are
-sparse, so an entry with a damaged id counts for no pack. A damaged cache can therefore hide a blob,
-which is then sent again, but can't make one up. `audit` tells that from damage to the backup.
+while its pack is in `packs` and long enough, and every run makes that table equal to a new listing.
+The ids are sparse, so an entry with a damaged id counts for no pack. A damaged cache can therefore
+hide a blob, which is then sent again, but can't make one up. `audit` tells that from damage to the
+backup. A pack of a wrong size is also a suspect, and only reading it shows which blobs are intact.
 
 Remove a pack only with `remove`, which does not count as a loss.
 """
@@ -42,7 +43,8 @@ _SCHEMA: Final = (
         blob, pack INTEGER, offset, length, compressed, is_damaged DEFAULT 0,
         PRIMARY KEY (blob, pack)) WITHOUT ROWID""",
     """CREATE VIEW cache.blobs AS SELECT blob, pack, offset, length, compressed FROM entries
-        WHERE NOT is_damaged AND EXISTS (SELECT 1 FROM packs WHERE id = pack)""",
+        WHERE NOT is_damaged
+        AND EXISTS (SELECT 1 FROM packs WHERE id = pack AND offset + length <= size)""",
     "CREATE TABLE cache.totals AS SELECT 0 AS checksum, 0 AS losses",
     f"""CREATE TRIGGER cache.added AFTER INSERT ON packs
         BEGIN UPDATE totals SET checksum = checksum + {_SHARE.format("new")}; END""",
