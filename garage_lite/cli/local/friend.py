@@ -220,11 +220,13 @@ async def _copy(context: Context, api: Api, kind: Literal["import", "export"]) -
 async def import_backup(context: Context, api: Api) -> None:
     name, size = await _copy(context, api, "import")
     print(f"Imported {size}. {name} can now back up here.")
+    print(f"Only {name} can check these files. Keep the disk until their next backup has finished.")
 
 
 async def export_backup(context: Context, api: Api) -> None:
     name, size = await _copy(context, api, "export")
     print(f"Exported {size}. {name} can restore from this folder, with the backup's passphrase.")
+    print(f"Keep the backup here until {name} has done so. Only they can check that it is whole.")
 
 
 async def cancel(context: Context, api: Api) -> None:

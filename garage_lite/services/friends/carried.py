@@ -93,6 +93,11 @@ async def _check_empty(files: GuestFiles) -> None:
         )
 
 
+async def _has(files: GuestFiles, name: str, size: int) -> bool:
+    """An earlier attempt may have read the file from a disk on which it was cut short."""
+    return (found := await files.find(name)) is not None and found.size == size
+
+
 async def prepare(files: GuestFiles, text: str) -> Import:
     """Check that a folder can be imported. Raises InvalidArgument."""
     if not text.startswith("/") or "\0" in text:
@@ -104,7 +109,7 @@ async def prepare(files: GuestFiles, text: str) -> Import:
         root = await asyncio.to_thread(_root_in, folder)
         async for name, size in _packs(folder):
             total += size
-            missing += 0 if await files.find(name) else size
+            missing += 0 if await _has(files, name, size) else size
     except OSError as error:
         raise _unreadable(text, error) from error
     space, used, _ = await files.status()
@@ -136,7 +141,7 @@ async def run(files: GuestFiles, job: Import) -> None:
     """Copy the files, and count them in `job`. Raises GarageLiteError."""
     try:
         async for name, size in _packs(job.folder):
-            if await files.find(name) is None:
+            if not await _has(files, name, size):
                 await files.put(name, size, _content(job.folder / name))
             job.done_bytes += size
         # A disk that was unplugged looks empty.

@@ -137,6 +137,17 @@ async def test_a_later_run_replaces_only_its_own_older_files(tmp_path):
         assert contents(tmp_path)["older"] == b"outdated" and totals.kept == 2
 
 
+async def test_a_file_that_was_cut_short_is_not_unchanged_although_it_has_its_date(tmp_path):
+    source = MemorySource(named("cut", "gone", "whole"))
+    await export(source, tmp_path)
+    date_ns = (tmp_path / "cut").stat().st_mtime_ns
+    os.truncate(tmp_path / "cut", 1)
+    os.utime(tmp_path / "cut", ns=(date_ns, date_ns))
+    (tmp_path / "gone").unlink()
+    totals = await export(source, tmp_path)
+    assert totals.unchanged == 1 and contents(tmp_path) == named("cut", "gone", "whole")
+
+
 async def test_symbolic_links_are_not_followed(tmp_path):
     out, outside = tmp_path / "out", tmp_path / "outside"
     outside.mkdir()

@@ -248,6 +248,17 @@ async def test_an_import_that_breaks_off_is_not_shown_as_complete(new_box, tmp_p
     assert ("internal error" if end == "bug" else "stopped") in report.error
 
 
+async def test_a_repeated_import_replaces_a_file_that_was_cut_short(pair, tmp_path):
+    host, guest = pair
+    name, whole = next(iter(PACKS.items()))
+    await guest.backend().write(name, [whole[:-1]])
+    folder = folder_with(tmp_path / "disk", {ROOT: root_file(new_keys(), 1000), **PACKS})
+    await host.friends.start_import("guest", folder)
+    await host.last_copy("import").job.wait()
+    assert host.last_copy("import").error is None
+    assert await guest.backend().read(name, 0, len(whole)) == whole
+
+
 async def test_a_report_lasts_a_week_and_ends_with_the_friendship(new_box, tmp_path):
     async def after_restart():
         await host.stop()
