@@ -189,6 +189,17 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     assert client.ask("GET", "/v2/GetClusterLayout")["version"] == 1, "it is not applied yet"
 
 
+def test_a_node_that_hangs_is_no_longer_said_to_work(page, node):
+    page.goto(f"{node.url}/#/overview")
+    expect(page.get_by_text("Everything is working")).to_be_visible(timeout=30_000)
+    held = []
+    page.route("**/v2/ListClusterTroubles*", lambda route: held.append(route))
+    expect(page.get_by_text("Status unknown")).to_be_visible(timeout=40_000)
+    expect(page.get_by_text("Everything is working")).to_have_count(0)
+    page.unroute_all()
+    expect(page.get_by_text("Everything is working")).to_be_visible(timeout=30_000)
+
+
 def test_nodes_that_are_off_are_shown_even_without_a_quorum(
     watched: tuple[Page, Watched], node: ConsoleNode
 ) -> None:

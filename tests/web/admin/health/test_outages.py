@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 from urllib.parse import urlsplit
 
 import pytest
@@ -13,11 +14,15 @@ from garage_lite.core.health.conditions import DISK_FULL, conditions
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import DECLARED, OUTAGE_SECONDS, HealthCondition
 from garage_lite.core.tasks import in_background
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.alerts import service as alert_service
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.outbox import UNSENT_MAX, Outbox
+from garage_lite.services.auto_update.operations import AUTO_UPDATE
+from garage_lite.services.friends.operations import FRIENDS
 from garage_lite.services.transfer.importing.operations import IMPORTS
+from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from tests.core.health.services import loaded, observing
 from tests.core.tables_on_disk import TurnedClock
 from tests.outgoing.outages import BUG, FAILURES, outage
@@ -253,3 +258,15 @@ def test_a_wait_is_a_problem_after_an_hour_and_stays_one_after_a_restart(kind):
 
     (problem,) = found(OUTAGE_SECONDS)
     assert not found(OUTAGE_SECONDS - 1) and found(0, problem.key) == [problem]
+
+
+@pytest.mark.parametrize("key", [AUTO_UPDATE, FOLDER_JOBS, FRIENDS, IMPORTS])
+async def test_a_service_that_could_not_start_is_a_problem_until_it_has(key):
+    load = AsyncMock(side_effect=[OSError("Denied"), object()])
+    service = Lazy(load, lambda: True)
+    async with service.running(AsyncMock()):
+        (problem,) = conditions(observing({key: service}))
+        assert (problem.kind.name, problem.detail["reason"]) == ("service_not_started", "Denied")
+        await service.get()
+        service.loaded = None  # The stand-in has no conditions of its own.
+        assert not conditions(observing({key: service}))

@@ -12,10 +12,13 @@ import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.
 import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];
+const HEALTH_SECONDS = 20;
 
+/** A node that hangs keeps its connections open. Without a timeout, its last headline would stay. */
 async function fetchHealth() {
+  const options = { signal: AbortSignal.timeout?.(HEALTH_SECONDS * 1000) };
   const [health, status, current] = await Promise.all([
-    read("GetClusterHealth"), read("GetClusterStatus", { details: true }), read("ListClusterTroubles", { details: true }),
+    read("GetClusterHealth", {}, options), read("GetClusterStatus", { details: true }, options), read("ListClusterTroubles", { details: true }, options),
   ]);
   if (current.troubles.some(lacksText)) await loadPanelTexts();
   // The event log remembers the start of a long absence across restarts.
