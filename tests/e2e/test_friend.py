@@ -105,6 +105,7 @@ def restore(page, box, code, passphrase):
     press(page, "Restore")
     expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
     expect(page.get_by_text("pair again under new names")).to_be_visible()
+    expect(page.get_by_role("heading", name="No backup destination came back")).to_be_visible()
     look(page, "friend-restored")
     page.context.clear_cookies()
     page.goto(f"http://{NAME}/login")

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 
 NEW_VARIABLE: Final = "GARAGE_BACKUP_NEW_PASSPHRASE"
 _STILL_OPEN: Final = {
-    "/": "Another disk that takes its turn here keeps the old one until the node's next backup.",
+    "/": "Another disk that takes its turn here keeps the old one until the node's next backup."
+    " Keep the old passphrase until then.",
     "h": "A bucket with versioning keeps such a copy until its old versions expire.",
     "f": "Your friend's box keeps such a copy for 30 days.",
 }

@@ -316,6 +316,10 @@ class BackupService(Destinations):
             if plan.changes_buckets(old):
                 self.dispatcher.runner(address).stop()
                 self.dispatcher.runner(address).request(Kind.RUN)
+            for each in self.record.destinations if old is None else ():
+                # A restore from the other destinations then brings the new one back too.
+                if each.good_ms and each.paused_ms is None and not (each.failure or each.is_away):
+                    self.dispatcher.runner(each.address).request(Kind.RUN)
             self.dispatcher.wake()
             await self._forget_secrets()
         return is_generated

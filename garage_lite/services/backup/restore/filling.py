@@ -174,6 +174,11 @@ class Filling:
             await prepare_to_continue(self._repository, generation, self._plan, state)
             if self._repository.location.is_compromised:
                 await self._end_offsite_backups(state)
+            places = ", ".join(each.address for each in BackupRecord.load(state.get).destinations)
+            self._plan.notes.append(
+                f"Backup destinations that came back: {places or 'none'}. Destinations and friends"
+                " that were added after this backup must be added again."
+            )
             async with self._open_blocks(store, replica, state) as blocks:
                 if generation.format1 is None:
                     await keep()

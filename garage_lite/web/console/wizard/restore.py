@@ -11,7 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.health.backups import Progress, rounded_time
+from garage_lite.core.health.backups import FRIEND_PREFIX, Progress, rounded_time
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import DataLocation, FoundBackup, RestorePlan
@@ -187,10 +187,26 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
         + (notice(t("friends.compromised"), "warn") if backup.is_compromised else "")
         + f'<section class="card">{summary(ctx, backup)}</section>'
         f"<p>{escape(t('restore.done_text'))} {escape(t(f'restore.password_{password}'))}</p>"
-        f"<p>{escape(then)}</p>"
+        f"{_destinations(ctx)}<p>{escape(then)}</p>"
         f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
     )
     return document(ctx, t("restore.done"), body, back=PROGRESS_PAGE)
+
+
+def _destinations(ctx: RequestContext) -> str:
+    """Return the markup that lists where the restored node makes its backups."""
+    t, node, items = ctx.t, ctx.console.node, ""
+    if node is None or node.admin.backups is None:
+        return ""
+    for each in node.admin.backups.record.destinations:
+        key = "backup.in_disk_or_folder" if each.is_folder else "backup.at_server"
+        if (name := each.address.removeprefix(FRIEND_PREFIX)) != each.address:
+            key = "backup.at_friend"
+        items += f"<li>{escape(t(key, name=name))}</li>"
+    title = escape(t("restore.destinations" if items else "restore.no_destinations"))
+    listed = f'<ul class="stack tight">{items}</ul>' if items else ""
+    later = notice(t("restore.later_destinations"), "warn")
+    return f'<section class="card stack"><h2>{title}</h2>{listed}{later}</section>'
 
 
 async def cancel(ctx: RequestContext) -> web.StreamResponse:
