@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import json
+import os
 import re
 import stat
 from base64 import b64encode
@@ -22,6 +23,7 @@ from tests.services.transfer import proxy as faults
 from tests.services.transfer.mirror_pair import p, user_metadata
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
 from tests.services.transfer.sample_keys import ODD_KEYS
+from tests.stored_blocks import stored_copies
 from tests.waiting import until_async
 
 __all__ = ["p"]
@@ -64,6 +66,22 @@ async def test_old_objects_cost_no_request_but_every_kind_of_change_is_seen(p):
     await p.assert_equal()
     assert (await p.remote.head("dst", "headers")).headers["cache-control"] == "no-store"
     assert await p.remote.get_tags("dst", "tags") == [("a", "b")]
+
+
+async def test_an_object_that_cannot_be_read_here_counts_only_if_its_copy_is_there(p, tmp_path):
+    objects = {key: os.urandom(10_000) for key in ("copied", "gone there", "replaced there")}
+    for key, body in objects.items():
+        await p.put(key, body)
+    await p.add()
+    good_ms = p.record.good_ms
+    for _, stored in list(stored_copies(tmp_path / "here" / "data")):
+        stored.damage()
+    await p.remote.delete("dst", "gone there")
+    await p.remote.put("dst", "replaced there", b"bad", 3, {})
+    run = await p.run()
+    assert (run.report.sum().unchanged, run.report.sum().failed) == (1, 2)
+    assert "2 objects were not mirrored" in run.error and p.record.good_ms == good_ms
+    assert await p.copies() == {"copied": objects["copied"], "replaced there": b"bad"}
 
 
 @pytest.mark.tier("medium")

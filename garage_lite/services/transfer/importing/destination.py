@@ -23,13 +23,14 @@ from garage_lite.core.model.rowkeys import is_storable_key, object_prefix
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.pages import ListEntry, VersionEntry, VersionListMarker
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.objects.presence import has_content
 from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.table.version_history import (
     live_version_by_id,
     newest_live_version,
     version_row_keys,
 )
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.coded import coded, with_code
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
@@ -68,6 +69,11 @@ SAME_CONTENT: Final = with_code(
 _CONFLICT: Final = (
     "A different object was written here or came from another source. It was kept. To replace it,"
     " import again with --overwrite."
+)
+_LOST: Final = coded(
+    "import.lost_here",
+    "The object here can't be read, and this source did not write it. It was kept. To replace it,"
+    " import again with --overwrite.",
 )
 
 
@@ -164,11 +170,8 @@ class LocalDestination:
     # --- copying
 
     def is_up_to_date(self, wanted: History, found: History) -> bool:
-        if self._options.recheck or not is_copy_of(wanted[0], found[0]):
-            return False
-        return len(wanted) == 1 or (
-            len(wanted) <= VERSIONS_PER_KEY_MAX and not plan_for(wanted, found).missing
-        )
+        """A listing does not show whether the blocks are there."""
+        return False
 
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
@@ -183,9 +186,13 @@ class LocalDestination:
         current = await self._version(key) if found else None
         if found and (current is None or _entry_of(key, current)[:4] != found[0][:4]):
             raise ObjectChanged("The object was changed here during the import.")
-        plan = plan_for(wanted, found)
+        sizes = {entry.size for entry in wanted}
+        lost = {here for here in found if here.size in sizes and await self._is_lost(here, current)}
+        plan = plan_for(wanted, found, lost)
         if plan.missing and not self._options.overwrite:
             if current is not None and not self._is_imported(current):
+                if found[0] in lost:
+                    raise ObjectConflict(_LOST)
                 if len(wanted) == 1 and has_same_content(wanted[0], found[0]):
                     transfer.note(SAME_CONTENT)
                     return None
@@ -198,6 +205,14 @@ class LocalDestination:
         if not plan.missing:
             return 0 if is_changed else None
         return await self._copy_missing(source, plan, current, transfer)
+
+    async def _is_lost(self, here: Entry, current: ObjectVersion | None) -> bool:
+        """Return whether a version lacks some of its content, so that it counts as no copy."""
+        version = await self._version(here.key, here.version_id) if here.version_id else current
+        if version is None:
+            return False
+        storage = self._target.storage
+        return not await self._locally(partial(has_content, storage, self._bucket_id, version))
 
     async def _check_null_version(self, key: str) -> None:
         """While versioning is suspended, a write destroys the null version even if it is old."""

@@ -7,6 +7,7 @@ a missing old version means that those after it are copied again, above it.
 from __future__ import annotations
 
 import re
+from collections.abc import Container
 from typing import Final, NamedTuple
 
 from garage_lite.core.limits import PART_NUMBER_MAX
@@ -53,19 +54,23 @@ def is_copy_of(wanted: Entry, found: Entry) -> bool:
     return wanted.size == found.size and parse_etag(wanted.etag) is None
 
 
-def plan_for(wanted: History, found: History) -> Plan:
-    """Return how to give a key the source's versions in order, with the same one current."""
+def plan_for(wanted: History, found: History, lost: Container[Entry] = ()) -> Plan:
+    """Return how to give a key the source's versions in order, with the same one current.
+
+    The versions here that are in `lost` can't be read, so they are replaced.
+    """
     oldest_first = list(reversed(wanted))
     present: list[tuple[Entry, Entry]] = []
     others: list[Entry] = []
     for here in reversed(found):
-        if len(present) < len(wanted) and is_copy_of(oldest_first[len(present)], here):
+        is_next = len(present) < len(wanted) and is_copy_of(oldest_first[len(present)], here)
+        if is_next and here not in lost:
             present.append((oldest_first[len(present)], here))
         else:
             others.append(here)
     if len(present) == len(wanted) and present[-1][1] is not found[0]:
         newest, here = present.pop()
-        if is_copy_of(newest, found[0]):
+        if is_copy_of(newest, found[0]) and found[0] not in lost:
             present.append((newest, found[0]))
         else:  # The source has permanently deleted a newer version, or this side has added one.
             others.append(here)

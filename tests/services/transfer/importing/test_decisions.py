@@ -47,6 +47,16 @@ def test_a_plan_ends_with_the_sources_order_and_then_has_nothing_to_do(source, h
     assert plan_for(wanted, after).missing == []
 
 
+@given(st.lists(st.integers(1, 6), min_size=1, max_size=6), st.sets(st.integers(0, 5)))
+def test_a_plan_replaces_the_versions_whose_content_is_lost(source, places):
+    wanted, found = history(source, "s"), history(source, "h")
+    lost = {here for at, here in enumerate(found) if at in places}
+    plan = plan_for(wanted, found, lost)
+    after = [*reversed(plan.missing), *(each for each in found if each not in plan.misplaced)]
+    assert after[0] not in lost and plan_for(wanted, after, lost).missing == []
+    assert bool(plan.missing) == bool(lost)
+
+
 def test_only_new_versions_are_copied():
     plan = plan_for(history([1, 2, 3, 4], "s"), history([1, 2], "h"))
     assert ([each.version_id for each in plan.missing], plan.misplaced) == (["s2", "s3"], [])

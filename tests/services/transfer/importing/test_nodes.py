@@ -18,6 +18,7 @@ from datetime import UTC, datetime
 import boto3
 import pytest
 from botocore.config import Config
+from botocore.exceptions import ClientError
 
 from tests.process import PROGRAM, REGION, NodeProcess
 from tests.services.transfer import provider_mocks as mocks
@@ -32,7 +33,7 @@ from tests.services.transfer.proxy import (
     s3_error,
     stall,
 )
-from tests.stored_blocks import file_contents
+from tests.stored_blocks import file_contents, stored_copies
 from tests.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
@@ -231,6 +232,49 @@ async def test_damaged_and_denied_objects_are_reported_and_a_later_run_copies_th
     move.proxy.heal()
     assert (await move.run())["complete"]
     move.assert_equal()
+
+
+@pytest.mark.parametrize("versions", [False, True])
+async def test_an_object_whose_blocks_are_missing_here_is_not_unchanged(move, versions):
+    if versions:
+        enabled = {"Status": "Enabled"}
+        move.there.put_bucket_versioning(**move.bucket, VersioningConfiguration=enabled)
+    old, new, own = (os.urandom(10_000) for _ in range(3))
+    move.put("lost", old)
+    move.put("lost", new)
+    move.put("whole", os.urandom(10_000))
+    await move.run(versions=versions)
+    move.here.put_object(**move.bucket, Key="own", Body=own)
+    move.put("own", own)
+    for _, stored in list(stored_copies(move.node.config.parent / "data")):
+        if stored.read() in (old if versions else new, own):
+            stored.damage()
+    for each in move.here.list_object_versions(**move.bucket)["Versions"]:
+        with contextlib.suppress(ClientError):  # A read finds the damage, as the scrub would.
+            move.here.get_object(**move.bucket, Key=each["Key"], VersionId=each["VersionId"])
+    job = await move.run(versions=versions)
+    assert counted(job, "copied", "unchanged", "conflicts") == (1, 1, 1) and not job["complete"]
+    assert "can't be read" in job["failures"][0]["message"]
+    assert (await move.run(versions=versions, overwrite=True))["complete"]
+    found = move.here.list_object_versions(**move.bucket, Prefix="lost")["Versions"]
+    read = (
+        move.here.get_object(**move.bucket, Key="lost", VersionId=v["VersionId"]) for v in found
+    )
+    assert [each["Body"].read() for each in read] == [new, old][: 1 + versions]
+    assert move.here.get_object(**move.bucket, Key="own")["Body"].read() == own
+
+
+@pytest.mark.parametrize("is_length_right", [False, True])
+async def test_a_listing_that_is_cut_off_is_not_taken_for_its_end(move, is_length_right):
+    def cut(response):
+        response.set_body(response.body[: response.body.find(b"</Contents>") + len("</Contents>")])
+
+    for key in "abc":
+        move.put(key)
+    fault = rewrite(cut) if is_length_right else cut_response(400)
+    rule = move.proxy.inject(fault, method="GET", target="max-keys=1000", times=2)
+    assert (await move.run())["complete"]
+    assert rule.hits == 2 and move.keys_here() == list("abc")
 
 
 async def test_objects_that_change_at_the_source_are_never_mixed(move):
