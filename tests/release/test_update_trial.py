@@ -31,7 +31,7 @@ from tests.release.archives import FORMAT_1_RELEASE, FORMAT_2_RELEASES, RELEASES
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
 from tests.release.released_code import shared_tree
-from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program
+from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program, make_update
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
@@ -268,6 +268,19 @@ def test_the_console_updates_and_the_release_still_reads_everything(node, progra
     node.start()
     node.check()
     node.cli("troubles")
+    node.stop()
+
+
+@pytest.mark.parametrize("release", FORMAT_2_RELEASES[-1:])
+def test_a_downgrade_to_a_release_that_does_not_know_the_record_ends(node, programs, release):
+    node.stop()
+    node.install(programs / NAME)
+    node.start()
+    older = make_update(programs / "old", version_of(release))
+    assert node.update("--downgrade", str(older)).status == 0
+    assert node.running_version() == node.version() == version_of(release)
+    assert not (node.directory / "garage-lite.update-state").exists()
+    node.check()
     node.stop()
 
 
