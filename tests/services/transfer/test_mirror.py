@@ -324,6 +324,15 @@ async def test_only_requested_runs_start_while_the_clock_is_not_trusted(p):
     await until_async(lambda: p.record.last_run != first)
 
 
+async def test_a_run_with_a_clock_that_was_ahead_hides_no_later_change(p):
+    await p.put("k")
+    await p.add()
+    p.record.compared_ms += 10**11
+    await p.put("k", headers={"x-amz-meta-color": "red"})
+    assert (await p.run()).report.sum().copied == 1
+    await p.assert_equal()
+
+
 @pytest.mark.parametrize("change", [None, {"since_ms": None}, {"good_ms": "x"}])
 async def test_a_damaged_file_is_reported_and_can_be_removed(p, change):
     await p.add()

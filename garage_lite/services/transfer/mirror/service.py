@@ -292,6 +292,8 @@ class Mirrors:
     async def _run_once(self, mirror: Mirror) -> None:
         """A run that is interrupted is still due after a restart."""
         async with self._slots:
+            if mirror.record.compared_ms > self._clock.now_ms():  # The clock was ahead.
+                mirror.record.compared_ms = 0
             mirror.run, mirror.estimate, mirror.run_again = (
                 Run(self._clock.now_ms()),
                 Estimate(),
