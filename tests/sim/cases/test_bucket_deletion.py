@@ -139,6 +139,20 @@ def test_what_is_refused_meanwhile_may_be_tried_again(verb: Verb) -> None:
     run_on(test)
 
 
+def test_an_attempt_of_a_clock_that_was_ahead_does_not_close_the_bucket_for_years() -> None:
+    async def test(cluster: Cluster) -> None:
+        bucket = await made(cluster, "bucket")
+        attempt = (2 * cluster.nodes[0].clock.now_us()).to_bytes(8, "big") + b"name"
+        begun = bucket.with_deletion_phase(attempt, DeletionPhase.STARTED)
+        await at(cluster, 0, lambda node: node.tables.write([bucket_update(begun)]))
+        await asyncio.sleep(2)
+        with pytest.raises(BucketClosing):
+            await at(cluster, 1, lambda node: put_small(node, bucket))
+        await at(cluster, 1, lambda node: put_small(node, bucket))
+
+    run_on(test)
+
+
 def test_a_bucket_that_is_not_empty_is_open_after_the_attempt() -> None:
     async def test(cluster: Cluster) -> None:
         bucket = await made(cluster, "bucket")

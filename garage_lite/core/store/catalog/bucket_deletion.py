@@ -28,6 +28,7 @@ from garage_lite.core.errors import (
     OperationAborted,
     Unavailable,
 )
+from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, DeletionPhase
 from garage_lite.core.ports import Clock, Entropy
@@ -102,9 +103,10 @@ async def resolve_abandoned_deletion(
     """
     await tables.settings.refresh()
     bucket = stored_bucket(tables.latest(), bucket_id)
-    before_us = clock.now_us() - ABANDONED_AFTER_US
+    now_us = clock.now_us()
     for attempt, state in bucket.active_deletions:
-        if int.from_bytes(attempt[:_CLOCK_BYTES], "big") > before_us:
+        began_us = int.from_bytes(attempt[:_CLOCK_BYTES], "big")
+        if began_us > now_us - ABANDONED_AFTER_US and not too_far_ahead(began_us, now_us):
             continue
         if state is not DeletionPhase.COMMITTED:
             try:
