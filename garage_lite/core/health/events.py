@@ -181,7 +181,9 @@ def new_events(
             condition, seen, now_ms
         ):
             about = _for_log(seen.with_start(condition, now_ms))
-            found.append(HealthEvent(now_ms, Transition.BEGUN, about))
+            # It must follow the last end, which a clock that was ahead may have dated.
+            ends = [each.at_ms + 1 for each in events if each.about.key == condition.key]
+            found.append(HealthEvent(max([now_ms, *ends]), Transition.BEGUN, about))
     for key, event in opened.items():
         is_mine = seen.is_reporter if event.about.kind.is_outage else event.about.node == seen.me
         if is_mine and key not in present:
@@ -238,7 +240,8 @@ def _should_report(condition: HealthCondition, events: Sequence[HealthEvent], no
     if (name := condition.kind.once_for) is not None:
         told = (e.about.detail.get(name) for e in events if e.about.kind is condition.kind)
         return condition.detail[name] not in told
-    before = [event for event in events if event.about.key == condition.key]
+    latest_ms = now_ms + REPEAT_INTERVAL_MS  # A later event was dated by a clock that was ahead.
+    before = [e for e in events if e.about.key == condition.key and e.at_ms <= latest_ms]
     if not before:
         return True
     last = max(before, key=lambda event: event.at_ms)

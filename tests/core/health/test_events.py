@@ -144,6 +144,14 @@ def test_a_clock_that_holds_writes_is_told_by_others_and_ended_by_its_node() -> 
     assert trio.told[1:] == ["b: clock_wrong:b ended"]
 
 
+def test_an_event_of_a_clock_that_was_ahead_silences_no_later_one() -> None:
+    events = []
+    for count, now_ms in ((1, 10**13), (2, 10**12), (3, 10**12 + 1000)):
+        seen = Observations("a", 10_000, (NodeObservation("a", "a-1", True),), damaged_blocks=count)
+        events += new_events(conditions(seen), events, now_ms, seen)
+    assert [event.about.detail["count"] for event in events] == [1, 2]
+
+
 def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
     alone = Observations("a", 10_000, (NodeObservation("a", "a-1", True),), clock_holds_writes=True)
     (event,) = new_events(conditions(alone), [], 0, alone)
