@@ -95,6 +95,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.format_upgrade import upgrading_format
+from garage_lite.core.workers.future_dates import FutureDateWorker
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
@@ -506,7 +507,8 @@ def _add_timed_workers(
 
     interval_ms = config.metadata_auto_snapshot_interval_ms
     if interval_ms is not None:
-        workers.runner.add(SnapshotWorker(metadata, platform.clock, platform.entropy, interval_ms))
+        clock, entropy = platform.clock, platform.entropy
+        workers.runner.add(SnapshotWorker(metadata, state, clock, entropy, interval_ms))
     day_ms = config.lifecycle_day_seconds * 1000
     calendar = Calendar(day_ms, platform.offset_ms) if config.use_local_tz else Calendar(day_ms)
     store = LifecycleServices(storage.tables, Objects(storage), Uploads(storage))
@@ -515,6 +517,8 @@ def _add_timed_workers(
     )
     workers.runner.add(worker, paused_while=workers.losses.tracker.is_any_in_doubt)
     workers.variables.read_only["lifecycle-last-completed"] = worker.last_completed
+    schedules = workers.scrub.correct_due_time, workers.snapshot_hold.correct_end
+    workers.runner.add(FutureDateWorker(workers.store, workers.runner.trusted_now_ms, schedules))
     return worker
 
 

@@ -49,6 +49,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "simulator": (
         "tests/sim/test_cluster.py",
         "tests/sim/test_year.py",
+        "tests/sim/test_part_time.py",
         "tests/sim/test_folders.py",
         "tests/sim/cases/test_absences.py",
         "tests/sim/cases/test_missed_collections.py",
@@ -242,6 +243,7 @@ SELECTION: Final = (
     # simulator: each kind of operation and of fault
     *(f"tests/sim/test_cluster.py::test_seeds[{name} 0]" for name in _SELECTED_WORKLOADS),
     "tests/sim/test_year.py::test_first_days",
+    "tests/sim/test_part_time.py::test_a_holiday_and_a_clock_that_is_far_ahead",
     "tests/sim/cases/test_host_names.py",
     "tests/sim/cases/test_forwarding.py::test_the_last_copy_follows_a_restart[all-power cut]",
     "tests/sim/cases/test_shared_puts.py::test_every_kind_of_put_shares_the_first_message",

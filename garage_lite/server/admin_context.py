@@ -21,6 +21,7 @@ from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.system import environment
+from garage_lite.web.admin.handlers.workers import LIFECYCLE
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace, NodeFacts
 from garage_lite.web.http.server import split_address
@@ -44,7 +45,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         content = None if source is None else read_whole(files, source, CONFIG_CHARS_MAX)
         return "" if content is None else content.decode("utf-8", "replace")
 
-    return AdminContext(
+    context = AdminContext(
         facts=_node_facts(node, mesh),
         clock=node.platform.clock,
         catalog=node.catalog,
@@ -66,6 +67,8 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         started_us=node.platform.clock.monotonic_us(),
         config_text=config_text,
     )
+    context.services.add(LIFECYCLE, node.lifecycle)
+    return context
 
 
 async def _load_bucket_jobs(node: Node) -> BucketJobs:

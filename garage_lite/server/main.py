@@ -349,7 +349,7 @@ def _checked_cluster(mesh: Mesh, endpoints: Endpoints, clocks: ClockMonitor) -> 
 @contextlib.asynccontextmanager
 async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[None]:
     """Keep comparing this node's clock with its newest timestamp and with its peers' clocks."""
-    clocks.start(node.tables.timestamps.newest)
+    clocks.start(node.lifecycle.earliest_plausible_us())
     try:
         yield
     finally:

@@ -135,6 +135,10 @@ class ScrubState:
                 return self._waiting(now_us, random)
         return replace(self, phase=phase, due_us=0)
 
+    def is_too_far_ahead(self, now_us: int) -> bool:
+        is_paused = self.phase is ScrubPhase.PAUSED
+        return self.due_us > now_us + (PAUSE_US if is_paused else INTERVAL_US + INTERVAL_SPREAD_US)
+
     def advanced(self, now_us: int) -> ScrubState:
         """Return the state at `now_us`, starting a run or ending a pause if that is due."""
         if self.phase is ScrubPhase.RUNNING or now_us < self.due_us:

@@ -170,10 +170,14 @@ class AgreedTime:
 
     # --- running time
 
+    def running_ms(self) -> int:
+        """Return a count of this node's running time, which continues across restarts."""
+        return self._observe().total_ms
+
     async def record(self) -> None:
         """Note the time, and save the running time if that is due. A failure is logged.
 
-        Call this about once a minute while any bucket has Object Lock.
+        Call this about once a minute while a lock or a pause counts by it.
         """
         self._observe()
         is_idle = self.wall_ms() - self._state.active_ms > _AWAKE_MS

@@ -20,6 +20,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     cors           CORS rules
     compatibility  the switches for the behavior of MinIO and Garage
     lifecycle      lifecycle rules and expiry times
+    trusted_days   up to which day lifecycle rules apply after a jump of the clock
     policy         the stored form of a bucket policy
     access/        bucket policies, public access blocks and ACLs
     website        website configuration and request routing

@@ -3,11 +3,10 @@
 Each bucket is processed by its first replica. A run starts at the beginning of the day, resumes
 after a restart, and is throttled.
 
-Expiration deletes data based on the time, so the clock is not trusted blindly: a clock that jumps a
-year ahead makes every object look old. The worker uses the median of the nodes' clocks. After a
-jump it cannot determine which time is right, so nothing expires until the clock has run steadily
-for a day, which gives an operator time to notice. The same pause applies if many days have passed
-since the last run. Buckets with Object Lock do not rely on this (see lifecycle_scan.py).
+Expiration deletes data based on the time, so the clock is not trusted blindly. The worker uses the
+median of the nodes' clocks. After a jump or a long gap, it applies the rules as of the last trusted
+day, until the node has run for a day (core/model/trusted_days.py). Buckets with Object Lock do not
+rely on this (see lifecycle_scan.py).
 """
 
 from __future__ import annotations
@@ -23,15 +22,17 @@ import msgpack
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import NoSuchBucket
+from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.rowkeys import Table, in_bucket
+from garage_lite.core.model.trusted_days import DAYS_MISSED_MAX, NEVER, TrustedDays
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
+from garage_lite.core.workers.lifecycle_scan import FutureWrites, LifecycleScan, LifecycleServices
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -42,69 +43,21 @@ from garage_lite.core.workers.runtime.runner import (
 
 log = logging.getLogger(__name__)
 
-CLOCK_JUMP_US: Final = 3_600_000_000
-"""Threshold for a clock jump. It exceeds the effects of daylight saving time, of skewed peers
-joining and leaving, and of NTP corrections."""
-
-
-class SteadyClock:
-    def __init__(
-        self,
-        wall_us: Callable[[], int | None],
-        monotonic_us: Callable[[], int],
-        pause_us: int,
-    ) -> None:
-        """`wall_us` returns None while the clock is known to be wrong. `pause_us` is the length of
-        the pause after a jump."""
-        self.wall_us = wall_us
-        self._monotonic_us = monotonic_us
-        self._pause_us = pause_us
-        self._seen: tuple[int, int] | None = None
-        self._paused_until_us = 0
-
-    @property
-    def is_paused(self) -> bool:
-        return self._monotonic_us() < self._paused_until_us
-
-    def now_us(self) -> int | None:
-        """Return the wall clock time in microseconds, or None while it cannot be trusted.
-
-        Call this often. A jump between two calls is detected, but a jump before the first call is
-        not.
-        """
-        wall, monotonic = self.wall_us(), self._monotonic_us()
-        if wall is None:
-            self._seen = None
-            return None
-        if self._seen is not None:
-            jump_us = (wall - self._seen[0]) - (monotonic - self._seen[1])
-            if jump_us > CLOCK_JUMP_US:
-                self.pause(f"the clock has jumped ahead by {jump_us // 1000000} seconds")
-        self._seen = wall, monotonic
-        return None if self.is_paused else wall
-
-    def pause(self, reason: str) -> None:
-        """Stop reporting the time for `pause_us`, and log the reason."""
-        log.warning("Lifecycle expiration is paused: %s", reason)
-        self._paused_until_us = self._monotonic_us() + self._pause_us
-
-
 POLL_SECONDS: Final = 60.0
 TRANQUILITY: Final = 2
 CHECKPOINT_US: Final = 60_000_000
-DAYS_MISSED_MAX: Final = 7
-"""If more days have passed since the last run, the worker pauses for a day. The node was either
-off, or its clock has been wrong since it started."""
 _ROW: Final = "lifecycle"
 _GAP_ROW: Final = "lifecycle gap"
 """The day of the last run that did not follow one on the day before, and its predecessor's."""
-_NEVER: Final = -1
+_FUTURE_ROW: Final = "future writes"
+_DAYS_ROW: Final = "lifecycle days"
+"""`TrustedDays`, while the clock is too far ahead of the last run to be trusted after a start."""
 
 
 class LifecycleRun(NamedTuple):
     """Persistent state of the last or current run."""
 
-    day: int = _NEVER
+    day: int = NEVER
     """Day number according to the `Calendar`."""
     running: bool = False
     bucket: bytes = b""
@@ -143,11 +96,15 @@ class LifecycleWorker:
         self._rows = rows
         self.calendar = calendar
         self._monotonic_us = clock.monotonic_us
-        self._clock = SteadyClock(wall_us, clock.monotonic_us, calendar.day_ms * 1000)
+        self._wall_us = wall_us
+        self._offset_us: int | None = None
+        """The wall clock minus the monotonic clock, at the last step."""
         self._pace = Tranquilizer()
         self._run = LifecycleRun.decode(rows.get(_ROW))
-        self._gap_checked = False
-        """Whether the time has been compared with that of the last run before this node started."""
+        self._days_row = rows.get(_DAYS_ROW)
+        self._days = TrustedDays(self._days_row, self._run.day, calendar.day_ms)
+        stored = rows.get(_FUTURE_ROW)
+        self._future = FutureWrites(*msgpack.unpackb(stored)) if stored else None
         self._left: list[BucketId] | None = None
         """Buckets that this run has not finished, in reverse order."""
         self._bucket_count = 0
@@ -157,16 +114,9 @@ class LifecycleWorker:
 
     async def work(self) -> StepResult:
         await self._record_time()
-        now_us = self._clock.now_us()
-        if now_us is None:
+        if (now_ms := await self._trusted_ms()) is None:
             return IDLE
-        now_ms = now_us // 1000
         day = self.calendar.day(now_ms)
-        if not self._gap_checked:
-            self._gap_checked = True
-            if self._run.day != _NEVER and day > self._run.day + DAYS_MISSED_MAX:
-                self._clock.pause(f"{day - self._run.day} days have passed since the last run")
-                return IDLE
         if not self._run.running and not await self._begin(day):
             return IDLE
         start_us = self._monotonic_us()
@@ -179,12 +129,41 @@ class LifecycleWorker:
             await self._checkpoint(self._run)
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
 
+    async def _trusted_ms(self) -> int | None:
+        """Return the time as of which the rules apply, or None while the clock is wrong."""
+        wall_us, before_us, days = self._wall_us(), self._offset_us, self._days
+        if wall_us is None:
+            self._offset_us = None
+            return None
+        self._offset_us, was_paused = wall_us - self._monotonic_us(), days.is_paused
+        day = self.calendar.day(wall_us // 1000)
+        step_us = None if before_us is None else self._offset_us - before_us
+        days.observe(day, step_us, self._store.tables.agreed_time.running_ms)
+        if days.is_paused and not was_paused:
+            log.warning(
+                "Lifecycle expiration is paused: the clock has advanced from %s to %s",
+                self._date(days.day),
+                self._date(day),
+            )
+        is_kept = days.has_long_gap or NEVER < self._run.day < day - DAYS_MISSED_MAX
+        if (row := days.encode() if is_kept else None) != self._days_row:
+            await self._rows.set(_DAYS_ROW, row)
+            self._days_row = row
+        return self.calendar.start(days.day) if days.is_paused else wall_us // 1000
+
     async def _record_time(self) -> None:
-        """Keep the node's running time up to date, by which locked buckets count days."""
+        """Keep the node's running time up to date while a lock or a long pause counts by it."""
         if self._monotonic_us() >= self._record_us:
             self._record_us = self._monotonic_us() + CHECKPOINT_US
-            if any(map(may_hold_locks, self._catalog.buckets())):
+            if self.held_at() or any(map(may_hold_locks, self._catalog.buckets())):
                 await self._store.tables.agreed_time.record()
+
+    def held_at(self) -> str | None:
+        """Return the last trusted date, if a long gap holds up rules that this node applies."""
+        is_held = self._days.has_long_gap and any(
+            self._bucket(one.id) for one in self._catalog.buckets()
+        )
+        return self._date(self._days.day) if is_held else None
 
     async def _begin(self, day: int) -> bool:
         if day < self._run.day:  # the clock was ahead during the last run
@@ -194,7 +173,29 @@ class LifecycleWorker:
         if day != self._run.day + 1:
             await self._rows.set(_GAP_ROW, msgpack.packb([day, self._run.day]))
         await self._checkpoint(LifecycleRun(day, running=True))
+        await self._count_future_writes()
         return True
+
+    async def _count_future_writes(self) -> None:
+        """Count another day since the writes that are dated ahead of the clock, if any are."""
+        old, wall_us = self._future, self._monotonic_us() + (self._offset_us or 0)
+        newest_us = self._store.tables.timestamps.newest
+        if not too_far_ahead(newest_us, wall_us):
+            self._future = None
+        elif old is None or too_far_ahead(newest_us, old.newest_us):
+            self._future = FutureWrites(newest_us, 0)
+        else:
+            self._future = old._replace(days=old.days + 1)
+        if self._future != old:
+            await self._rows.set(_FUTURE_ROW, self._future and msgpack.packb(self._future))
+
+    def earliest_plausible_us(self) -> int:
+        """Return the time that this node's clock should have reached, which is that of the last
+        write. If the clock has stayed behind that for a day, it is the day of the last run."""
+        future, newest_us = self._future, self._store.tables.timestamps.newest
+        if future and future.days and not too_far_ahead(newest_us, future.newest_us):
+            return 1000 * self.calendar.start(self._run.day)
+        return newest_us
 
     async def _advance(self, now_ms: int) -> bool:
         """Run one step. Return False if the run has nothing left to do."""
@@ -211,7 +212,7 @@ class LifecycleWorker:
 
     async def _step(self, bucket: Bucket, now_ms: int) -> None:
         if self._scan is None or self._scan[0] != bucket.id:
-            self._scan = bucket.id, LifecycleScan(self._store, bucket, self.calendar)
+            self._scan = bucket.id, LifecycleScan(self._store, bucket, self.calendar, self._future)
         run = self._run
         row = run.row if run.bucket == bucket.id and run.row else None
         done = await self._scan[1].step(row, now_ms)
@@ -253,8 +254,8 @@ class LifecycleWorker:
     async def wait(self) -> None:
         """Sleep until the next day begins, but wake up regularly to check the clock."""
         seconds = POLL_SECONDS
-        wall_us = self._clock.wall_us()
-        if wall_us is not None and not self._clock.is_paused:
+        wall_us = self._wall_us()
+        if wall_us is not None:
             tomorrow = self.calendar.day(wall_us // 1000) + 1
             seconds = self.calendar.start(tomorrow) / 1000 - wall_us / 1_000_000
         await asyncio.sleep(min(max(seconds, 0.01), POLL_SECONDS))
@@ -265,17 +266,18 @@ class LifecycleWorker:
         if self._run.running and (gap := self._rows.get(_GAP_ROW)) is not None:
             resumed, previous = msgpack.unpackb(gap)
             day = previous if resumed == self._run.day else day
-        if day <= _NEVER:
-            return "never"
+        return "never" if day <= NEVER else self._date(day)
+
+    def _date(self, day: int) -> str:
         return datetime.fromtimestamp(day * self.calendar.day_ms / 1000, UTC).date().isoformat()
 
     def progress(self) -> WorkerProgress:
         run = self._run
         lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
-        if self._clock.is_paused:
+        if self._days.is_paused:
             lines.insert(0, "Paused because the clock jumped ahead")
         if not run.running:
-            return WorkerProgress(freeform=lines if run.day != _NEVER else ())
+            return WorkerProgress(freeform=lines if run.day != NEVER else ())
         done = self._bucket_count - len(self._left or ())
         part = 100 * done / self._bucket_count if self._bucket_count else 0
         return WorkerProgress(progress=f"{part:.2f}%", freeform=lines)

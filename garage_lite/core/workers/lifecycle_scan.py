@@ -121,6 +121,15 @@ class LifecycleServices(NamedTuple):
     uploads: Uploads
 
 
+class FutureWrites(NamedTuple):
+    """The writes of a node whose clock was ahead. Their dates would keep them for too long."""
+
+    newest_us: int
+    """None of them has a later timestamp."""
+    days: int
+    """The number of daily runs since the first one after them, and so their least age."""
+
+
 class ScanResult(NamedTuple):
     """The result of one step."""
 
@@ -142,6 +151,7 @@ class _Key:
         self.evaluator = evaluator
         self.newer = LiveVersionFilter()
         self.newest: VersionTimestamp | None = None
+        self.previous: ObjectVersion | None = None
 
 
 class _Expired:
@@ -166,8 +176,16 @@ def _common_prefix(first: bytes, last: bytes) -> bytes:
 class LifecycleScan:
     """The lifecycle scan of one bucket, using the rules that the bucket had when the scan began."""
 
-    def __init__(self, store: LifecycleServices, bucket: Bucket, calendar: Calendar) -> None:
+    def __init__(
+        self,
+        store: LifecycleServices,
+        bucket: Bucket,
+        calendar: Calendar,
+        future: FutureWrites | None = None,
+    ) -> None:
         self._store = store
+        # Only a single node's timestamps are in the order of its writes. Locks keep their dates.
+        self._future = future if store.tables.single_node and not may_hold_locks(bucket) else None
         self._bucket = bucket
         self._calendar = calendar
         document: LifecycleDocument = bucket.lifecycle.value
@@ -252,7 +270,14 @@ class LifecycleScan:
         one.newest = one.newest or version.timestamp
         tags = from_attributes(version.attributes)
         since_ms = version.attributes.get(NONCURRENT_SINCE) or 0
-        seen = VersionSummary(version.size, version.mtime_ms, not version.has_data, tags, since_ms)
+        newer, one.previous = one.previous, version
+        if newer and newer.mtime_ms < version.mtime_ms and newer.timestamp.clock <= 1000 * now_ms:
+            # Its successor may be dated by a clock that was behind. Timestamps never go back.
+            since_ms = max(since_ms, newer.timestamp.clock // 1000)
+        mtime_ms, future = version.mtime_ms, self._future
+        if future and mtime_ms > now_ms and version.timestamp.clock <= future.newest_us:
+            mtime_ms = now_ms - future.days * self._calendar.day_ms
+        seen = VersionSummary(version.size, mtime_ms, not version.has_data, tags, since_ms)
         verdict = one.evaluator.evaluate(seen)
         if verdict is LifecycleAction.EXPIRE:
             found.current.append((one.name, version))

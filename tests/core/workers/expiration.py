@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar, LifecycleRule, build_document
+from garage_lite.core.model.trusted_days import NEVER, TrustedDays
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
@@ -17,6 +18,19 @@ DAY_S = DAY_MS // 1000
 
 def rule(**fields: Any) -> LifecycleRule:
     return cast(LifecycleRule, {"enabled": True, **fields})
+
+
+class Memory:
+    """Node state that is lost on restart."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, bytes] = {}
+
+    def get(self, name: str) -> bytes | None:
+        return self.rows.get(name)
+
+    async def set(self, name: str, value: bytes | None) -> None:
+        self.rows[name] = value or b""
 
 
 class Expiring(S3World):
@@ -57,9 +71,13 @@ class Expiring(S3World):
 
     async def later(self, days: int) -> None:
         """Advance the clock by `days` without triggering jump detection, and complete a run."""
-        self.days += days
-        self.worker._clock._seen = None
+        self.pass_days(days)
         await self.run()
+
+    def pass_days(self, days: int) -> None:
+        """Advance the clock, and let the worker forget what it showed before."""
+        self.days += days
+        self.worker._days, self.worker._offset_us = TrustedDays(None, NEVER, DAY_MS), None
 
     async def run(self) -> None:
         for _ in range(1000):

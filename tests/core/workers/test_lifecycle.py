@@ -49,8 +49,7 @@ async def test_a_day_without_a_run_is_not_called_completed(w: Expiring) -> None:
     await w.rules(rule(days=9))
     for days in (0, 3, 1):
         before = w.worker.last_completed()
-        w.days += days
-        w.worker._clock._seen = None
+        w.pass_days(days)
         await w.worker.work()
         assert w.worker.progress().progress and w.worker.last_completed() == before
         await w.run()
@@ -251,8 +250,7 @@ async def test_many_versions_are_judged_in_steps(
         return await really(*arguments)
 
     monkeypatch.setattr(lifecycle_scan, "remove_noncurrent", failing)
-    w.days = 2
-    w.worker._clock._seen = None
+    w.pass_days(2)
     for _ in range(1000):
         try:
             if (await w.worker.work()).state is WorkerState.IDLE:

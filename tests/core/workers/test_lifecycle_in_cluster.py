@@ -18,24 +18,12 @@ from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.node import Node
 from tests.core.cluster.block.block_cluster import BlockCluster, block_cluster
+from tests.core.workers.expiration import Memory
 from tests.objects import put
 from tests.sim.harness.loop import run
 
 DAY_S = 60
 NAME = "bucket"
-
-
-class Memory:
-    """Node state that is lost on restart."""
-
-    def __init__(self) -> None:
-        self.rows: dict[str, bytes] = {}
-
-    def get(self, name: str) -> bytes | None:
-        return self.rows.get(name)
-
-    async def set(self, name: str, value: bytes | None) -> None:
-        self.rows[name] = value or b""
 
 
 async def make_expiring_bucket(node: Node, versioning: Versioning) -> BucketId:

@@ -15,6 +15,7 @@ from garage_lite.core.workers.runtime.runner import IDLE
 from garage_lite.core.workers.snapshots import (
     PRUNED_NAME_PATTERN,
     SNAPSHOTS_KEPT,
+    STARTUP_US,
     SnapshotWorker,
     snapshot_name,
     with_jitter,
@@ -22,6 +23,7 @@ from garage_lite.core.workers.snapshots import (
 from garage_lite.system import SystemEntropy
 from tests.core.disk.lsm.restoring import restore_snapshot
 from tests.core.store.world import TestClock
+from tests.core.workers.expiration import Memory
 from tests.durability.small_disk import small_disk
 
 HOUR_MS = 3_600_000
@@ -66,7 +68,7 @@ async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> No
     snapshots = tmp_path / "elsewhere"
     store = await opened(tmp_path / "meta", snapshots)
     clock = TestClock()
-    worker = SnapshotWorker(store, clock, MaximumJitter(), HOUR_MS)
+    worker = SnapshotWorker(store, Memory(), clock, MaximumJitter(), HOUR_MS)
     assert await worker.work() == IDLE and names(snapshots) == []
     clock.us += HOUR_US // 2
     taken = []
@@ -84,13 +86,42 @@ async def test_one_in_every_interval_and_the_last_two_stay(tmp_path: Path) -> No
     await store.close()
 
 
+async def test_a_node_that_is_never_on_for_half_an_interval_takes_them_too(tmp_path: Path) -> None:
+    snapshots, rows, clock = tmp_path / "elsewhere", Memory(), TestClock()
+    store = await opened(tmp_path / "meta", snapshots)
+    days = []
+    for day in range(15):
+        worker = SnapshotWorker(store, rows, clock, MaximumJitter(), 7 * 24 * HOUR_MS)
+        before = names(snapshots)
+        clock.us += STARTUP_US
+        await worker.work()
+        days += [day] * (names(snapshots) != before)
+        clock.us += 24 * HOUR_US - STARTUP_US
+    assert days == [0, 7, 14]
+    await store.close()
+
+
+async def test_those_of_a_clock_that_was_ahead_displace_no_new_one(tmp_path: Path) -> None:
+    snapshots, clock = tmp_path / "elsewhere", TestClock()
+    store = await opened(tmp_path / "meta", snapshots)
+    for hours in (90_000, 90_001):
+        await store.snapshot(snapshot_name(clock.now_us() + hours * HOUR_US))
+    worker, taken = SnapshotWorker(store, Memory(), clock, MaximumJitter(), HOUR_MS), []
+    for _ in range(2):
+        clock.us += 2 * HOUR_US
+        await worker.work()
+        taken.append(snapshot_name(clock.now_us())[:16])
+    assert [name[:16] for name in names(snapshots)] == taken
+    await store.close()
+
+
 async def test_a_failure_is_shown_and_tried_again(tmp_path: Path) -> None:
     """The snapshot directory's path is occupied by a file."""
     snapshots = tmp_path / "elsewhere"
     snapshots.write_text("")
     store = await opened(tmp_path / "meta", snapshots)
     clock = TestClock()
-    worker = SnapshotWorker(store, clock, MaximumJitter(), HOUR_MS)
+    worker = SnapshotWorker(store, Memory(), clock, MaximumJitter(), HOUR_MS)
     clock.us += HOUR_US // 2
     with pytest.raises(StorageFailed, match=f"could not be made: {snapshots} is a file"):
         await worker.work()

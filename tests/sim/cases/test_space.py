@@ -255,6 +255,23 @@ def test_the_hold_of_a_snapshot_gives_way_at_the_limit() -> None:
     simulate(test, 1)
 
 
+def test_a_cluster_whose_clocks_were_ahead_frees_what_was_deleted_then() -> None:
+    async def test(cluster: Cluster) -> None:
+        await put_numbered(cluster.nodes[0], 0)
+        for sim in cluster.nodes:
+            sim.clock.skew_us += 10**14
+        await delete(cluster.nodes[0], 0)
+        await asyncio.sleep(2)
+        for sim in cluster.nodes:
+            sim.clock.skew_us -= 10**14
+        await fast_forward(50 * MINUTE)
+        assert all(map(block_bytes, cluster.nodes))
+        await fast_forward(30 * MINUTE)
+        assert not any(map(block_bytes, cluster.nodes))
+
+    simulate(test, 3)
+
+
 def test_no_space_is_promised_for_a_refused_block() -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes

@@ -81,9 +81,12 @@ def take_snapshot(
         raise
 
 
-def prune_snapshots(files: Files, parent: str, keep: int, like: str, *, keep_oldest: bool) -> None:
+def prune_snapshots(
+    files: Files, parent: str, keep: int, like: str, *, keep_oldest: bool, newest: str = ""
+) -> None:
     """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
-    order, and with `keep_oldest` also the first `keep`.
+    order, and with `keep_oldest` also the first `keep`. A name after `newest` was given by a clock
+    that was ahead, and must not displace that snapshot.
 
     Unfinished snapshots and the folders of deleted ones are removed too. Everything else is left in
     place, since the directory may be shared. Raises OSError.
@@ -96,6 +99,8 @@ def prune_snapshots(files: Files, parent: str, keep: int, like: str, *, keep_old
             discard_snapshot(files, path)
         elif has_manifest(found) and fnmatchcase(name, like):
             finished.append(path)
+    if ahead := [path for path in finished if newest and path.rpartition("/")[2] > newest]:
+        finished = ([] if keep_oldest else ahead) + [path for path in finished if path not in ahead]
     for path in finished[keep if keep_oldest else 0 : max(0, len(finished) - keep)]:
         discard_snapshot(files, path)
 

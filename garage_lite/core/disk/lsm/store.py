@@ -697,14 +697,14 @@ class MetadataStore:
                 why = await self._loop.run_in_executor(self._pool, describe, error, path)
                 raise StorageFailed(f"the snapshot could not be made: {why}") from error
 
-    async def prune_snapshots(self, keep: int, like: str = "*") -> None:
+    async def prune_snapshots(self, keep: int, like: str = "*", newest: str = "") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name
-        order. Raises OSError.
+        order. Names after `newest` count as the first. Raises OSError.
 
         After damage or a loss, the first `keep` stay too, because they may hold what is missing.
         """
         keep_oldest = bool(self._live_files.damage()) or self.has_unaccepted_loss()
-        prune = partial(prune_snapshots, self._files, self._snapshots, keep, like)
+        prune = partial(prune_snapshots, self._files, self._snapshots, keep, like, newest=newest)
         async with self._live_files.lock:
             await self._loop.run_in_executor(self._pool, partial(prune, keep_oldest=keep_oldest))
 

@@ -31,7 +31,7 @@ class RunningTime:
         self._spans = spans
         self._monotonic_ms = monotonic_ms
         self._is_resumed = True
-        self._total_ms = total_ms
+        self.total_ms = total_ms
         """The measured running time, which unlike the first span owes nothing to a wall clock."""
         self._floor_ms = floor_ms
         """The time after the last backward step, plus the running time that the step erased."""
@@ -52,13 +52,13 @@ class RunningTime:
         # That proves nothing if the wall clock was behind.
         is_same = abs(wall_ms - end_ms) <= STEP_MS and self._floor_ms <= self.end_ms
         if not self._is_resumed or is_same:
-            self._total_ms += end_ms - self.end_ms
+            self.total_ms += end_ms - self.end_ms
             self._spans[-1][1] = end_ms
         self._monotonic_ms, self._is_resumed = monotonic_ms, False
         step_ms = wall_ms - self.end_ms
         if step_ms < -STEP_MS:
             erased_ms = self.counted_ms(wall_ms) + self.reached_ms - self.end_ms
-            self._floor_ms = wall_ms + min(erased_ms, self._total_ms)
+            self._floor_ms = wall_ms + min(erased_ms, self.total_ms)
             self._spans = [[a, min(b, wall_ms)] for a, b in self._spans if a < wall_ms]
         if abs(step_ms) > STEP_MS:
             self._spans.append([wall_ms, wall_ms])
@@ -82,7 +82,7 @@ class RunningTime:
         return max(self.end_ms, since_ms) + period_ms
 
     def encode(self) -> bytes:
-        return encode(TAG, [self._monotonic_ms, self._spans, self._total_ms, self._floor_ms])
+        return encode(TAG, [self._monotonic_ms, self._spans, self.total_ms, self._floor_ms])
 
     @classmethod
     @row_decoder

@@ -68,10 +68,10 @@ class ClockMonitor:
             return None
         return self._clock.now_us() + nearest_median([0, *self._skews()])
 
-    def start(self, newest_timestamp_us: int) -> None:
-        """Check the clock now and periodically. From now on, a time before this node's newest
-        timestamp is not plausible either."""
-        self._floor_us = max(self._floor_us, newest_timestamp_us)
+    def start(self, reached_us: int) -> None:
+        """Check the clock now and periodically. From now on, a time before `reached_us`
+        is not plausible either."""
+        self._floor_us = max(self._floor_us, reached_us)
         self.check()
         self._task = asyncio.create_task(self._run())
 

@@ -138,6 +138,12 @@ class ScrubWorker:
         """Count a damaged file that this worker or any read has found."""
         await self._save(replace(self.state, corruptions=self.state.corruptions + 1))
 
+    async def correct_due_time(self) -> None:
+        """Make the run due now, if a clock that was ahead has scheduled it."""
+        now_us = self._store.clock.now_us()
+        if self.state.is_too_far_ahead(now_us):
+            await self._save(replace(self.state, due_us=now_us))
+
     async def work(self) -> StepResult:
         clock = self._store.clock
         due = self.state.advanced(clock.now_us())

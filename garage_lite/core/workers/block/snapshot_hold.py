@@ -73,6 +73,14 @@ class SnapshotHold:
                     "The snapshot's blocks are kept only until a restart: %s", error.message
                 )
 
+    async def correct_end(self) -> None:
+        """Store the true end, if a clock that was ahead would renew the hold at every start."""
+        async with self._changing:
+            clock, stored = self._store.clock, self._state.get(_ROW)
+            until_us = clock.now_us() + self._until_us - clock.monotonic_us()
+            if stored is not None and int.from_bytes(stored, "big") > until_us + _HOUR_US:
+                await self._state.set(_ROW, until_us.to_bytes(8, "big"))
+
     def _is_full(self) -> bool:
         directories = self._store.files.directories
         return not any(

@@ -158,9 +158,10 @@ class TombstoneGcWorker:
     def _next_search(self, now_us: int) -> _Search | None:
         for keys, values in self._tables.durable().scan(UNQUEUED, after_prefix(UNQUEUED)):
             for key, value in zip(keys, values, strict=True):
-                at_us = self._search_at_us.setdefault(key, int.from_bytes(value) * 1000 + _DELAY_US)
+                noted_us = int.from_bytes(value) * 1000  # The clock may have been ahead then.
+                at_us = self._search_at_us.setdefault(key, min(noted_us, now_us) + _DELAY_US)
                 is_single = self._tables.single_node
-                if now_us >= (int.from_bytes(value) * 1000 + _QUIET_US if is_single else at_us):
+                if abs(now_us - noted_us) >= _QUIET_US if is_single else now_us >= at_us:
                     return _Search(key, value, key.removeprefix(UNQUEUED))
         return None
 

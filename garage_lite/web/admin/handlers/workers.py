@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
+from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
@@ -24,6 +26,14 @@ if TYPE_CHECKING:
         WorkerLastError,
         WorkerStateResp,
     )
+
+LIFECYCLE: Final = ServiceKey[LifecycleWorker]()
+
+
+@finds(ConditionKind("lifecycle_paused", "check_date", "settings/system"))
+def _lifecycle_paused(context: AdminContext, is_reported: bool) -> Details:
+    if (worker := context.services.find(LIFECYCLE)) and (date := worker.held_at()):
+        yield {"until": date}
 
 
 @reads(ops.ListWorkers, post=Body.MEMBER, refresh=False)

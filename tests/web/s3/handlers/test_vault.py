@@ -322,6 +322,43 @@ async def test_a_wrong_clock_at_a_restart_makes_no_rule_remove_a_retained_versio
         assert len(await w.all_versions()) == left
 
 
+@pytest.mark.parametrize("is_a_vault", [True, False])
+async def test_the_end_of_a_pause_shortens_no_lock(w, is_a_vault):
+    """The owner leaves a box with a wrong clock on for a day, which ends the rules' pause."""
+    if is_a_vault:
+        await w.set_default(None)
+        await w.make()
+    else:
+        await w.set_default(DAYS)
+        await w.rules(rule(noncurrent_days=1))
+    version = await w.put()
+    await w.hide()
+    await w.run()
+    await w.reboot(3650)
+    assert w.worker.held_at()
+    w.monotonic_s += DAY_S
+    w.clock.offset_s += DAY_S
+    await w.run()
+    assert not w.worker.held_at() and w.worker._run.day == w.clock.now_ms() // (1000 * DAY_S)
+    assert await w.all_versions() == ["-k", "k"]
+    if is_a_vault:
+        assert await w.remove(version) == 403
+
+
+async def test_the_days_of_a_lock_are_not_counted_by_daily_runs(w):
+    """A bucket without Object Lock counts them so, after writes with a clock that was ahead."""
+    await w.set_default(None)
+    await w.make()
+    await w.reboot(3650)
+    await w.put()
+    await w.hide()
+    await w.reboot(-3650)
+    for _ in range(2 * DAYS):
+        await w.reboot(1)
+    assert w.worker._future.days > DAYS
+    assert await w.all_versions() == ["-k", "k"]
+
+
 async def test_nodes_that_disagree_do_not_hold_up_the_lifecycle_run(w, old, monkeypatch):
     async def undecided(*arguments):
         raise QuorumNotReached
