@@ -60,6 +60,7 @@ RELEASED: Final = {
     "core.net.rpc.transport": "core.cluster.transport",
     "core.store.keyring.service": "core.store.keyring",
     "core.store.objects.writer": "core.store.writing",
+    "core.workers.block.backup_repair": "services.backup.healing services.backup.dispatcher",
     "core.workers.block.convert": "core.disk.block_files core.disk.pack.convert",
     "core.workers.block.layout_change": "core.workers.block_moves",
     "core.workers.block.rebalance": "core.workers.rebalance",
@@ -101,12 +102,8 @@ RELEASED: Final = {
     "services.backup.files.restore": "services.backup.file_restore",
     "services.backup.opening.connect": "services.backup.opening",
     "services.backup.repository.caches": "services.backup.caches",
-    "services.backup.restore.healing": "services.backup.healing",
     "services.backup.schedule.destinations": (
         "backup.service services.backup.service services.backup.destinations"
-    ),
-    "services.backup.schedule.dispatcher": (
-        "backup.service services.backup.service services.backup.dispatcher"
     ),
     "services.backup.schedule.jobs": "backup.service services.backup.service services.backup.jobs",
     "services.backup.schedule.planning": "services.backup.planning",

@@ -29,6 +29,7 @@ from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.sync.losses import (
     LOSS_FACT,
+    REPAIR_FACT,
     UNACCEPTED_FACT,
     LossTracker,
     watch_changes,
@@ -292,6 +293,7 @@ async def _start_services(
     workers.start()
     if isinstance(peers, Mesh):
         peers.set_rate_limit(workers.peer_rate)
+        peers.publish_fact(REPAIR_FACT, lambda: workers.resync.repair.is_pending)
     await _start_peering(stop, peers, state, gossip, sync)
     stop.callback(blocks.store.files.context.begin_stopping)
     return Node(

@@ -163,6 +163,8 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/services/backup/test_export.py",
         "tests/services/backup/test_format.py",
         "tests/services/backup/test_losses.py",
+        "tests/services/backup/test_repair.py",
+        "tests/services/backup/test_repair_cluster.py",
         "tests/services/backup/test_restore.py",
         "tests/services/backup/test_schedule.py",
         "tests/services/friends/test_backend.py",
@@ -234,6 +236,7 @@ _SELECTED_CELLS: Final = (
     "only disk-gone and back",
     "added disk-bad sectors",
     "backup disk-full",
+    "partly backed up-gone",
     "one node of three-hang",
 )
 

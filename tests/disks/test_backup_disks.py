@@ -98,13 +98,12 @@ async def test_a_backup_that_hangs_while_it_writes_ends_with_its_schedule(monkey
 @pytest.mark.tier("medium")
 async def test_a_lost_block_is_healed_from_the_other_destination(monkeypatch):
     async with two_destinations(monkeypatch) as (box, faulty):
-        store, resync = box.node.storage.blocks.store, box.node.workers.resync
+        store = box.node.storage.blocks.store
         await run(box)
         block = await anext(store.referenced(None))
         faulty.hang()
         await store.files.delete(block)
-        resync.not_found.add(block)
-        box.service.dispatcher.wake()
+        await store.queue_if_missing(block)
         await box.stall(faulty)
         await until_async(lambda: store.files.has(block))
         assert await box.objects() == {"a": content(1), "b": content(2)}

@@ -24,9 +24,8 @@ _LOSS_HINT: Final = (
     "If the errors stay, add --accept-loss to go on without those parts. Files may then be lost."
 )
 _FROM_BACKUP: Final = (
-    "Only scheduled backups were searched. To get the files from another backup, run "
-    "`garage-lite backup restore FOLDER --into DIR`, copy them out with "
-    "`garage-lite -c DIR/garage.toml export --offline BUCKET TARGET`, and upload them again."
+    "Only scheduled backups were searched. To get the files from another backup of this node, "
+    "schedule it with `garage-lite backup schedule FOLDER --add`."
 )
 _USE_AGAIN: Final = (
     "connect it, list it in data_dir and restart the node. If `garage-lite disk list` then shows "
@@ -146,7 +145,7 @@ def progress(job: DiskJob) -> str:
         text += ", reading bad areas again"
     elif report["phase"] == "healing":
         healed, unreadable = report["healedBlocks"], report["unreadableBlocks"]
-        text = f"{healed} of {unreadable} unreadable blocks replaced"
+        text = f"restoring {healed} of {unreadable} unreadable blocks"
     return f"{text}. Waiting: {report['error']}" if report["error"] else text
 
 

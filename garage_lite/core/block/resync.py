@@ -3,6 +3,7 @@
     RESYNC_DUE   due time, us | block hash   -> 01          index in order of due time
     RESYNC       block hash                  -> [1, due, errors, unreferenced since]
     LOST_BLOCK   block hash                  -> 01          it was here, or no node has it
+                                             -> 02          and no backup has it either
 
 A block is queued without reading anything first. Both rows are written in the same WAL record as
 the change that requires the check. An index row may therefore be stale. It is valid only while the
@@ -16,7 +17,7 @@ the block and with its size. Older releases ignore the value.
 
 A LOST_BLOCK row tells the doctor that a queued block is not just late. It is removed with the
 entry. If the block has a copy, that counts as unreadable after a restart until it has been read.
-Releases up to 0.2.0 ignore the row.
+Releases up to 0.2.0 ignore the row, and 0.3.0 ignores its value.
 
 The decision is a pure function of the queue entry, the block's state and the time. Retries back off
 as in Garage, from 60 s doubling up to 64 min.
@@ -54,6 +55,10 @@ removal of its reference in this time."""
 ARRIVAL_US: Final = 10_000_000
 """Delay before checking a block whose reference arrived without it. The block may follow
 shortly."""
+
+NOT_LOOKED_UP: Final = b"\x01"
+NOT_IN_BACKUPS: Final = b"\x02"
+"""The values of a LOST_BLOCK row."""
 
 _QUEUED: Final = b"\x01"
 _SIZE_BYTES: Final = 4
@@ -138,7 +143,7 @@ def forwarded_of(key: bytes, value: bytes) -> tuple[BlockHash, NodeId, int]:
 
 def lost_rows(block: BlockHash) -> list[Row]:
     """Return the rows that mark a queued block as lost."""
-    return [(lost_key(block), _QUEUED)]
+    return [(lost_key(block), NOT_LOOKED_UP)]
 
 
 def deletion_rows(block: BlockHash, now_us: int) -> list[Row]:

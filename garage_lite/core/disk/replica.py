@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
+from garage_lite.core.block.resync import NOT_LOOKED_UP
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA, StorageSpace
 from garage_lite.core.disk.footprints import Footprints
@@ -41,7 +42,9 @@ _DELETION: Final = Reserve.DELETION
 _CONTROL: Final = Reserve.CONTROL
 _DELETED_TABLES: Final = frozenset({Table.OBJECT, Table.K2V_ITEM})
 """Tables in which a deletion can free much metadata."""
-_NOTIFIED_TABLES: Final = frozenset([*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE])
+_NOTIFIED_TABLES: Final = frozenset(
+    [*range(Table.OBJECT), Table.K2V_ITEM, Table.CASCADE, Table.LOST_BLOCK]
+)
 """Tables other than the object table whose changes trigger a notification."""
 
 
@@ -96,6 +99,8 @@ class Replica:
         self.object_written: Callable[[bytes], None] = _ignored
         """Callback that receives the key of each object row after its change is durable and before
         any reader sees the new value."""
+        self.block_marked: Callable[[bytes], None] = _ignored
+        """Callback that receives the key of each new mark of a lost block once it is durable."""
 
     def listen(self, listener: Listener) -> None:
         """Register `listener(key, value)` to run after each durable change of a catalog row."""
@@ -252,3 +257,5 @@ class Replica:
                 self.item_written(key)
             elif table == Table.CASCADE and value is not None:
                 self.cascades.set()
+            elif table == Table.LOST_BLOCK and value == NOT_LOOKED_UP:
+                self.block_marked(key)

@@ -418,6 +418,10 @@ class BackupRecord:
     def find(self, address: str) -> BackupSchedule | None:
         return next((each for each in self.destinations if each.address == address), None)
 
+    def readable(self) -> list[str]:
+        """Return the addresses of the destinations that have a generation."""
+        return [each.address for each in self.destinations if each.good_ms or each.generations]
+
     def is_overdue(self, schedule: BackupSchedule, now_ms: int) -> bool:
         """A rotated folder is overdue only if all of them are, or one of its disks stays away."""
         if not schedule.is_rotated:

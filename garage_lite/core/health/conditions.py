@@ -10,7 +10,7 @@ clock is wrong.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from garage_lite.core.health.disks import (
@@ -28,7 +28,7 @@ from garage_lite.core.health.kinds import (
     Detail,
     HealthCondition,
 )
-from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind
+from garage_lite.core.health.losses import METADATA_KINDS, Loss, LossKind, RepairStatus
 from garage_lite.core.health.remedies import (
     AdminCall,
     RemedyAction,
@@ -37,7 +37,7 @@ from garage_lite.core.health.remedies import (
     replacements,
     restoration,
 )
-from garage_lite.core.text.coded import code_of, value_of
+from garage_lite.core.text.coded import code_of, shortened, value_of
 
 AWAY_SECONDS: Final = 300
 """Time after which a node counts as down. A node or a router restarts faster than this."""
@@ -134,6 +134,7 @@ class Observations:
     """Total found over the lifetime of this node."""
     missing_blocks: int = 0
     """Blocks that this node needs and cannot fetch from any node."""
+    repair: RepairStatus = field(default_factory=RepairStatus)
     is_fetching: bool = False
     """Whether this node lacks blocks that it has yet to get from other nodes."""
     is_checking: bool = False
@@ -236,7 +237,12 @@ def _local_conditions(
     missing = observed.own(BLOCKS_MISSING, count=observed.missing_blocks)
     # A node that is down may have the blocks, so report only that node while it is down.
     all_up = all(seen.is_up or seen.is_removed for seen in observed.nodes)
-    if observed.missing_blocks and (all_up or missing.key in open_keys):
+    repair, is_open = observed.repair, missing.key in open_keys
+    if repair:
+        obstacle = {"reason": shortened(repair.obstacle, 300)} if repair.obstacle else {}
+        done, total = repair.done, max(repair.total, repair.done)
+        yield observed.own(BLOCKS_MISSING, count=total - done, done=done, total=total, **obstacle)
+    elif observed.missing_blocks and (is_open or (all_up and not repair.is_pending)):
         yield missing
 
 
@@ -423,9 +429,27 @@ def _disk_conditions(
 
 # --- losses
 
+_AWAIT_REPAIR: Final = RemedyAction("await_repair")
+
+
+def _missing_topic(detail: Detail) -> str | None:
+    if "total" not in detail:
+        return None
+    return "blocks_restoring_waits" if "reason" in detail else "blocks_restoring"
+
+
+def _has_news_of_blocks(detail: Detail, told: Detail) -> bool:
+    """The names of lost objects may be found after the loss has been reported."""
+    is_other = _missing_topic(detail) not in (_missing_topic(told), "blocks_restoring")
+    return is_other or bool(detail.get("objects") and not told.get("objects"))
+
 
 def _loss_remedy(loss: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the ways to get lost objects back, and the action that accepts their loss."""
+    if "total" in loss.detail:
+        is_waiting = _missing_topic(loss.detail) == "blocks_restoring_waits"
+        yield RemedyAction("help_repair", page="settings") if is_waiting else _AWAIT_REPAIR
+        return
     kind = next(kind for kind, shown in KIND_OF_LOSS.items() if shown is loss.kind)
     if kind is LossKind.DAMAGED_METADATA:
         yield RemedyAction("doctor")
@@ -449,8 +473,15 @@ def _loss_remedy(loss: HealthCondition, situation: Situation) -> Iterator[Remedy
 
 
 METADATA_DAMAGED: Final = ConditionKind("metadata_damaged", _loss_remedy, loses_copies=True)
-BLOCKS_MISSING: Final = ConditionKind("blocks_missing", _loss_remedy, loses_copies=True)
-"""This node lacks blocks that it should store, and could not fetch them."""
+BLOCKS_MISSING: Final = ConditionKind(
+    "blocks_missing",
+    _loss_remedy,
+    topic=_missing_topic,
+    is_news=_has_news_of_blocks,
+    loses_copies=True,
+)
+"""This node lacks blocks that it should store, and that no peer has. While it restores them from a
+backup, the detail has their `total`."""
 KIND_OF_LOSS: Final[dict[LossKind, ConditionKind]] = {
     LossKind.DAMAGED_WAL: ConditionKind("wal_damaged", _loss_remedy),
     LossKind.DAMAGED_METADATA: METADATA_DAMAGED,
@@ -495,6 +526,8 @@ def loss_condition(loss: Loss, node: str, name: str) -> HealthCondition:
 
 def _loss_conditions(observed: Observations) -> Iterator[HealthCondition]:
     for loss in observed.losses:
+        if loss.kind is LossKind.MISSING_BLOCKS and observed.repair:
+            continue
         condition = loss_condition(loss, observed.me, observed.name_of(observed.me))
         if loss.kind in METADATA_KINDS and observed.kept_bytes is not None:
             condition.detail["keptBytes"] = observed.kept_bytes

@@ -82,6 +82,23 @@ class Loss:
     """Whether the node has stopped and no client has changed the older metadata."""
 
 
+@dataclass(slots=True)
+class RepairStatus:
+    """The state of the repair from backups. It is true while there is something to show."""
+
+    is_pending: bool = False
+    """Whether blocks may be missing that not every backup has been asked for. Meanwhile, no block
+    is called lost, and backups keep their generations."""
+    done: int = 0
+    total: int = 0
+    obstacle: str | None = None
+    restored: int = 0
+    """The blocks that have come back since the node started."""
+
+    def __bool__(self) -> bool:
+        return self.is_pending and self.total > 0
+
+
 class AcceptedBlocks:
     """The blocks whose loss the owner has accepted, known by the start of their hashes."""
 

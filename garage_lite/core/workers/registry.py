@@ -8,6 +8,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from garage_lite.core.block.resync import lost_rows, resync_rows
+from garage_lite.core.cluster.block.backups import ClusterBackups
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -15,7 +16,7 @@ from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST, DISK_JOBS
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import DiskNotResponding, StorageFailed
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.quorum import Consistency
@@ -50,6 +51,7 @@ from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 
 if TYPE_CHECKING:
+    from garage_lite.core.workers.block.backup_repair import BackupRepair
     from garage_lite.core.workers.block.emptying.service import EmptyingJobs, EmptyingStatus
 
 
@@ -96,6 +98,7 @@ class Workers:
         store.files.context.on_corrupt = self._on_corrupt_block
         distrust_lost_blocks(store)
         sync.cluster.peers.on_connected(lambda *_: self.resync.retry_soon())
+        self._connect_repair(blocks, sync, state)
 
         def minute() -> int:
             return minute_of_day(store.clock.now_us())
@@ -115,8 +118,6 @@ class Workers:
         self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
         self._state, self._cluster = state, sync.cluster
         self._lost_blocks = LostBlocks(self.resync, losses.record, state)
-        self.absent_from_backups: frozenset[BlockHash] = frozenset()
-        """The missing blocks for which every backup has been searched in vain."""
         self.losses = LossWorker(
             losses,
             self._lost_blocks,
@@ -127,6 +128,37 @@ class Workers:
         )
         self.runner.add(self.losses)
         self.copy_check = CopyCheck(sync, state, self.sync.merged_us, self._lacks_blocks)
+
+    def _connect_repair(
+        self, blocks: BlockCoordinator, sync: AntiEntropy, state: NodeState
+    ) -> None:
+        self._fetcher, addresses = blocks.fetcher, BackupRecord.load(state.get).readable()
+        self.backups = ClusterBackups(
+            sync.cluster, blocks.service, addresses, lambda *what: self._repair.restore(*what)
+        )
+        self.resync.has_one_copy = lambda: self._layout.history.current.data_copies == 1
+        self.store.replica.block_marked = lambda _: self._start_repair(has_news=True)
+        sync.cluster.peers.on_connected(lambda *_: self.look_up_lost_blocks())
+
+    @cached_property
+    def _repair(self) -> BackupRepair:
+        from garage_lite.core.workers.block.backup_repair import BackupRepair
+
+        parts = self.resync, self.backups, self._fetcher, self._layout, self.runner
+        return BackupRepair(*parts, self.losses.tracker.note_recovery)
+
+    def _has_peers(self) -> bool:
+        return bool(self._layout.history.current.roles.keys() - {self._cluster.node})
+
+    def _start_repair(self, *, has_news: bool) -> None:
+        if self.resync.repair.is_pending or self.backups.addresses() or self._has_peers():
+            self._repair.start(has_news=has_news)
+
+    def look_up_lost_blocks(self, *, has_news: bool = False) -> None:
+        """Have the backups asked for all lost blocks again, if there are any."""
+        with suppress(StorageFailed, DiskNotResponding):  # The next mark starts the repair.
+            if self.resync.repair.is_pending or any(self.store.marked_lost()):
+                self._start_repair(has_news=has_news)
 
     def _add_table_workers(
         self,
@@ -199,13 +231,8 @@ class Workers:
             others = self._layout.history.current.roles.keys() - {self._cluster.node}
             return all(map(self._cluster.is_up, others))
 
-        def backup_may_heal() -> bool:
-            destinations = BackupRecord.load(self._state.get).destinations
-            has_backup = self._layout.single_node and any(each.good_ms for each in destinations)
-            return has_backup and not self.resync.not_found <= self.absent_from_backups
-
         names_of = self._lost_blocks.names_of
-        healers = Healers(self.resync, are_peers_up, backup_may_heal, names_of)
+        healers = Healers(self.resync, are_peers_up, self._has_peers, names_of)
         jobs = EmptyingJobs(healers, self._state, self.runner)
         jobs.resume()
         return jobs
@@ -236,6 +263,7 @@ class Workers:
             if self._layout.lookup.ready:
                 self.runner.start()
 
+        self.look_up_lost_blocks(has_news=True)
         self.emptying_statuses()  # resumes the jobs
         self._layout.on_change(with_a_layout)
         with_a_layout()

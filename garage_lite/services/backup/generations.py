@@ -316,7 +316,7 @@ async def set_retention(
             raise BackupDamaged(
                 f"The index of the backup in {location.address} is damaged. Run a backup first."
             )
-        root = replace(repository.root, retention=retention).retained()
+        root = replace(repository.root, retention=retention).retained(claimant.is_repairing)
         async with contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer:
             try:
                 await drop_generations(repository, root)

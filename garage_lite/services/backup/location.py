@@ -140,6 +140,8 @@ class Claimant:
     ancestry: Ancestry = Ancestry()
     lease_name: str = ""
     """Who holds the lease of an off-site backup, if that is not the node itself."""
+    is_repairing: bool = False
+    """Whether it or a member has missing blocks that are still to be read from a backup."""
 
     def seen_at(self, address: str, backup: str = "") -> Seen | None:
         """Return what was last written to the backup with this id there, or else to any."""

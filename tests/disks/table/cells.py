@@ -11,6 +11,9 @@ from typing import NamedTuple
 from tests.disks.table.site import ALERT_SECONDS, Site
 
 ONLY, ADDED, BACKUP, MEMBER = "only disk", "added disk", "backup disk", "one node of three"
+PARTLY_SAVED, PARTLY_SAVED_OF_THREE = "partly backed up", "partly backed up, one copy on three"
+"""An added disk with photos, which are in a backup, and with videos, whose bucket is left out. In
+the cluster, another node has that backup."""
 BAD, BURST, HANG, READ_ONLY = "bad sectors", "burst of EIO", "hang", "read-only"
 FULL, GONE, BACK = "full", "gone", "gone and back"
 BAD_NEW = "new disk fails reads"
@@ -97,6 +100,12 @@ TABLE = {
         GONE:      (partly(FAILED),      partly(FAILED),      FAILED,     "replace_disk"),
         BACK:      (works(),             works(),             FAILED,     ""),
     },
+    PARTLY_SAVED: {
+        GONE:      (partly(FAILED),      partly(FAILED),      FAILED,     "replace_disk"),
+    },
+    PARTLY_SAVED_OF_THREE: {
+        GONE:      (partly(FAILED),      partly(FAILED),      FAILED,     "replace_disk"),
+    },
     BACKUP: {
         BAD:       (works(BAD_BACKUP),   works(FAILING),      BAD_HISTORY, "replace_backup_disk"),
         BURST:     (works(FAILING),      works(FAILING),      NO_BACKUP,  "acknowledge_disk"),
@@ -146,21 +155,37 @@ class Trial:
         # ext4 usually stops after a failed write, which is the fault "read-only".
         self.disk = new_disk("faulty", stops_after_errors=fault != BURST)
         own = [self.disk] if role in (ONLY, MEMBER) else [new_disk("first")]
-        self.node = site.add_node(own + [self.disk] * (role == ADDED), 3 if role == MEMBER else 1)
-        for name in ("second", "third") if role == MEMBER else ():
-            site.add_node([new_disk(name)], 3)
+        self.is_partly_saved = role in (PARTLY_SAVED, PARTLY_SAVED_OF_THREE)
+        self.is_added, copies = role == ADDED or self.is_partly_saved, 3 if role == MEMBER else 1
+        self.node = site.add_node(own + [self.disk] * self.is_added, copies)
+        for name in ("second", "third") if role in (MEMBER, PARTLY_SAVED_OF_THREE) else ():
+            site.add_node([new_disk(name)], copies)
         site.set_up()
         assert {site.upload(self.node) for _ in range(10)} == {200}
+        if self.is_partly_saved:
+            self._back_up_without_videos()
         self.old, self.lost = list(site.photos), set()
         self.backup, self.actions, self._alerts_due = None, {}, 0
         if role == BACKUP or (role, fault) == (ONLY, GONE):
             self._schedule_backup(self.disk if role == BACKUP else new_disk("backup"))
         assert site.eventually(60, site.is_healthy)
         self.places = site.places(self.disk)
-        assert 2 <= len(self.places) <= (8 if role == ADDED else 10), self.places
+        most = 8 if role == ADDED else len(self.old) - self.is_partly_saved
+        assert 2 <= len(self.places) <= most, self.places
         self.hit = {min(self.places)} if fault == BAD else set(self.places)
         self.spare = [key for key in self.old if key != min(self.places)][:2]
         self.old = [key for key in self.old if key not in self.spare]
+
+    def _back_up_without_videos(self):
+        site, saving = self.site, self.site.nodes[-1]
+        assert self.node.s3("PUT", bucket="videos").status == 200
+        for kind in ("photo", "video"):
+            while sum(key.startswith(kind) for key in site.places(self.disk)) < 3:
+                assert site.upload(self.node, kind) == 200
+        folder = str(self._new_disk("backup").path / "backup")
+        body = {"folder": folder, "intervalSeconds": 86_400, "leaveOut": ["videos"]}
+        saving.ask("SetBackupSchedule", body)
+        assert site.back_up(saving)
 
     def _schedule_backup(self, disk):
         self.backup = disk.path / "backup"
@@ -339,7 +364,8 @@ class Trial:
             return self._replace_node(new)
         is_lossy = self.role != MEMBER and self.fault in (BAD, GONE)
         self.lost = self.hit & self.site.photos.keys() if is_lossy else set()
-        if self.role != ADDED:
+        self.lost -= {key for key in self.lost if self.is_partly_saved and key.startswith("photo")}
+        if not self.is_added:
             node.stop()
             node.wait_for_end()
         gone = ("--gone", "--yes") if self.fault == GONE else ()

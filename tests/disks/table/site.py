@@ -143,13 +143,15 @@ class Node:
     def troubles(self):
         return self.ask("ListClusterTroubles")["troubles"]
 
-    def s3(self, method, key="", body=b""):
+    def s3(self, method, key="", body=b"", bucket=None):
+        """Each kind of key has its own bucket."""
+        bucket = bucket or f"{key.partition('-')[0] or 'photo'}s"
         host = f"127.0.0.1:{self.s3_port}"
         now = datetime.fromtimestamp(self.site.machine.now(), UTC)
         signer = Signer(host, *self.site.key, REGION, now)
         with closing(Client(f"http://{host}", signer)) as client:
             client.connection.sock = self.site.connect(self.s3_port)
-            return client.call(method, "photos", key, body=body)
+            return client.call(method, bucket, key, body=body)
 
 
 class Site:
@@ -227,8 +229,8 @@ class Site:
         report = self.nodes[0].ask("ListClusterTroubles")
         return not report["troubles"] and not report["notices"]
 
-    def upload(self, node):
-        key, content = f"photo-{self._chance.random()}", self._chance.randbytes(PHOTO_BYTES)
+    def upload(self, node, kind="photo"):
+        key, content = f"{kind}-{self._chance.random()}", self._chance.randbytes(PHOTO_BYTES)
         if (status := node.s3("PUT", key, content).status) == 200:
             self.photos[key] = content
         return status
@@ -257,9 +259,9 @@ class Site:
                             found[key] = (disk.path / file.relative_to(disk.local), at)
         return found
 
-    def back_up(self):
+    def back_up(self, node=None):
         """Run the scheduled backup now, and return whether it has succeeded."""
-        node = self.nodes[0]
+        node = node or self.nodes[0]
         node.ask("StartBackup", {})
         assert self.eventually(120, lambda: not node.ask("GetBackupStatus")["isRunning"])
         return node.ask("GetBackupStatus")["lastError"] is None

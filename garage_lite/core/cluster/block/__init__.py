@@ -15,6 +15,7 @@ package must not know which objects the blocks belong to.
     shared_service     stores the blocks and rows of such a message together
     fetcher            hedged reads from peers, and transfer cost estimates
     bulk               serves many blocks to a peer in the order of the packs
+    backups            reads blocks from the scheduled backups of any node
     handoff            hands off blocks to their new owners
     flow_control       send windows, stragglers and memory limits
     pipelined_commit   sends an upload's final write without waiting for block acknowledgements

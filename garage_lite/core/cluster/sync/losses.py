@@ -49,6 +49,8 @@ LOSS_FACT: Final = "lostRows"
 """The mesh fact with which a node tells its peers that rows are lost."""
 UNACCEPTED_FACT: Final = "unacceptedLoss"
 """The mesh fact for a loss of any kind. A cluster's backups are incomplete while it is true."""
+REPAIR_FACT: Final = "repairing"
+"""The mesh fact for `RepairStatus.is_pending`. A cluster's backups then keep their generations."""
 _ROW: Final = "losses"
 """[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
 kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects]. The

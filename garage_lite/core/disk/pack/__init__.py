@@ -2,6 +2,7 @@
 
 store        `PackedBlocks`: the block store of a node, with packs and older single files
 writes       appending blocks whose index rows the caller commits with its own rows
+batches      storing the blocks of a restore or a repair in batches
 appender     the open packs, and the queue in which waiting writers share one sync
 index        reading and changing the index in the metadata store
 blocking_io  blocking operations on pack files, except for appending

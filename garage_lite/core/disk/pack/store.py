@@ -342,15 +342,25 @@ class PackedBlocks:
         waits, io = unknown is None, self._pack_io
         known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
         known = [each for each in known if not each.location.quarantined]
-        left = dict.fromkeys(blocks)
+        left, gone = dict.fromkeys(blocks), dict[BlockHash, tuple[Location, BlockDirectory]]()
+
+        def is_still_gone(block: BlockHash) -> bool:
+            at = None if self.has_single_files else self.index.location(block)
+            return at is not None and gone.get(block) == (at, io.directory_of(at.pack))
 
         def look(directory: BlockDirectory, records: list[PackRecord]) -> list[BlockHash]:
-            return [block for block, at in records if io.is_present(at, directory)]
+            sizes = {at.pack: 0 for _, at in records}
+            sizes = {pack: io.size_in(pack, directory) or 0 for pack in sizes}
+            if any(sizes[at.pack] < at.end for _, at in records):
+                directory.check_mounted()
+            return [block for block, at in records if io.note_size(at, directory, sizes[at.pack])]
 
         for directory, records in self.lookup.by_directory(known).items():
             try:
                 job = partial(look, directory, records)
                 settled = await self.context.look(job, directory, wait_if_slow=waits)
+                present = set(settled)
+                gone.update((one, (at, directory)) for one, at in records if one not in present)
                 settled = [block for block in settled if block not in self.context.unreadable]
             except DiskUnavailable:
                 if unknown is None:
@@ -361,7 +371,8 @@ class PackedBlocks:
         try:
             no_file = set(await self.single_files.absent(list(left), wait_if_slow=waits))
             found = [one for one in left if one in no_file or one in self.context.unreadable]
-            found = [block for block in found if not self.has(block)]  # it may have moved meanwhile
+            # A block may have moved, or have been stored again, meanwhile.
+            found = [block for block in found if is_still_gone(block) or not self.has(block)]
         except DiskUnavailable:
             if unknown is None:
                 raise

@@ -9,6 +9,7 @@ layout.
     usage            counts the stored bytes for the storage limit, and compacts at the limit
     scrub            periodically verifies every block
     presence         looks for missing blocks after a start, and counts them
+    backup_repair    brings the blocks that no node has back from backups
     lost_blocks      records the blocks that no node has as a loss
     references       restores references and finds unreferenced blocks after a loss
     rebalance        moves blocks between data directories; queues all blocks for resync

@@ -1,6 +1,7 @@
 """Records the blocks that no node can supply as a loss, with the names of their objects.
 
-The loss ends when each block has been read and verified, or is no longer needed. After the owner
+No block is called lost while the repair from backups is at work (`backup_repair.py`). The loss ends
+when each block has been read and verified, or is no longer needed. After the owner
 has accepted it, only further blocks are a new loss.
 """
 
@@ -77,8 +78,14 @@ class LostBlocks:
         return 0 if self.has_work else min(count, self._queue.received)
 
     async def _update(self, is_checking: bool) -> None:
-        blocks = await self._still_missing()
+        repair = self._queue.repair
+        blocks = None if repair.is_pending else await self._still_missing()
         old = self._record.get(KIND)
+        if blocks is None or repair.is_pending:
+            if repair and old is not None:  # What is left of it is recorded afterwards.
+                self._recorded = frozenset()
+                await self._record.change(lambda losses: without(losses, [KIND]))
+            return
         if blocks and (blocks == self._recorded or (old is None and self._are_accepted(blocks))):
             return
         names = await self.names_of(blocks)

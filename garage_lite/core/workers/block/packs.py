@@ -69,7 +69,7 @@ class PackWorker:
         return state.owner and state.live > 0 and not state.present
 
     def _queue_for_resync(self, block: BlockHash) -> list[Change]:
-        rows = lost_rows(block)
+        rows = [] if self._store.is_marked_lost(block) else lost_rows(block)
         if self._store.entry(block) is None:
             self._blocks.counts.vanished += 1
             rows += resync_rows(block, self._store.clock.now_us())

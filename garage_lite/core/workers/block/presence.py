@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from itertools import filterfalse, islice
 from typing import Final, NamedTuple
@@ -22,10 +22,12 @@ from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.refcount import references
 from garage_lite.core.block.resync import (
     ARRIVAL_US,
+    NOT_IN_BACKUPS,
     ResyncEntry,
     due_key,
     due_of,
     entry_key,
+    lost_key,
     lost_rows,
     resync_rows,
 )
@@ -36,7 +38,8 @@ from garage_lite.core.disk.monitor import RECHECK_SECONDS
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
-from garage_lite.core.model.rowkeys import block_of, block_refs_prefix, pending_row
+from garage_lite.core.model.objects import is_thumbnail
+from garage_lite.core.model.rowkeys import after_prefix, block_of, block_refs_prefix, pending_row
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import (
@@ -52,6 +55,7 @@ log = logging.getLogger(__name__)
 BATCH_BLOCKS: Final = 64
 """Each lookup may cause a disk seek, and a batch occupies one of the threads that read blocks."""
 TRANQUILITY: Final = 4
+MARKS_PER_BATCH: Final = 256
 SAMPLE_BLOCKS: Final = 64
 """Maximum number of failed entries, and of due entries, that one report examines."""
 ATTEMPTS_MIN: Final = 3
@@ -104,7 +108,11 @@ class PresenceCheck:
         if batch:
             for block in filter(store.files.context.unreadable.__contains__, batch):
                 await store.is_readable(block)  # it may have been stored again
-            absent = [one for one in await self._absent(batch) if is_missing(store, one)]
+            # The blocks that a repair is about to restore need no second look.
+            is_repairing = self._queue.repair.is_pending
+            known = {block for block in batch if is_repairing and store.is_marked_lost(block)}
+            unknown = [block for block in batch if block not in known]
+            absent = [one for one in await self._absent(unknown) if is_needed(store, one)]
             now_us = store.clock.now_us()
             new = [block for block in absent if store.entry(block) is None]
             if new:
@@ -119,7 +127,7 @@ class PresenceCheck:
                 await store.replica.barrier()
             self._last = batch[-1]
             self.checked += len(batch)
-            self.missing += len(absent)
+            self.missing += len(absent) + len(known)
         if len(batch) < BATCH_BLOCKS and not self._must_restart:
             if self._skipped_from is not None:
                 return self._return_to_skipped()
@@ -196,7 +204,9 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
         await queue.gate.check()  # It is not the peers' fault if this node can't store a block.
     refused = {block for block in missing.intersection(failed) if _is_given_up(queue, block)}
     estimate = -(-total * len(refused) // len(failed)) if failed else 0
-    return MissingBlocks(estimate, min(len(missing - refused), SAMPLE_BLOCKS))
+    rows = store.tables.latest()
+    refused |= {block for block in missing if rows.get(lost_key(block)) == NOT_IN_BACKUPS}
+    return MissingBlocks(max(estimate, len(refused)), min(len(missing - refused), SAMPLE_BLOCKS))
 
 
 def _is_given_up(queue: ResyncQueue, block: BlockHash) -> bool:
@@ -229,15 +239,41 @@ def _due_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
                 yield block
 
 
+async def marked_batches(
+    store: BlockStore, mark: bytes | None = None
+) -> AsyncGenerator[list[BlockHash], None]:
+    """Yield the blocks that are marked as lost, or only those whose mark has this value."""
+    start, batch = lost_key(BlockHash(b"")), list[BlockHash]()
+    for keys, values in store.tables.durable().scan(start, after_prefix(start)):
+        for key, value in zip(keys, values, strict=True):
+            if mark in (None, value):
+                batch.append(block_of(key))
+            if len(batch) == MARKS_PER_BATCH:
+                yield batch
+                batch = []
+        await asyncio.sleep(0)
+    if batch:
+        yield batch
+
+
+def is_lost(store: BlockStore, block: BlockHash) -> bool:
+    """Like `is_missing`, but False for a block of thumbnails, which are not backed up or missed."""
+    return is_needed(store, block, counts_thumbnails=False) and not store.files.has(block)
+
+
 def is_missing(store: BlockStore, block: BlockHash) -> bool:
-    """Return whether a block belongs here, has no file, and is not just part of an unfinished
-    upload. A reference is written before its block, so a crash can leave one without a file."""
+    return is_needed(store, block) and not store.files.has(block)
+
+
+def is_needed(store: BlockStore, block: BlockHash, *, counts_thumbnails: bool = True) -> bool:
+    """Return whether a block belongs here, and is not just part of an unfinished upload. A
+    reference is written before its block, so a crash can leave one without a file."""
     if not store.owns(block):
         return False
     rows = store.tables.latest()
     for reference in references(rows.with_prefix(block_refs_prefix(block))):
-        if not reference.deleted:
+        if not reference.deleted and (counts_thumbnails or not is_thumbnail(reference.data)):
             pending = rows.get(pending_row(reference.bucket, reference.data))
             if pending is None or Pending.decode(pending).state is PendingState.DONE:
-                return not store.files.has(block)
+                return True
     return False

@@ -7,6 +7,7 @@ block was not queued again in the meantime and that it is still settled.
 
 While the node can't store blocks (`fetch_gate.py`), the entries of missing blocks stay due, and are
 neither failed nor rewritten. The queue passes over each of them once, to reach the other entries.
+It does the same with lost blocks that had only one copy, while they are looked up in the backups.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from garage_lite.core.block.pacing import (
 )
 from garage_lite.core.block.refcount import references
 from garage_lite.core.block.resync import (
+    NOT_LOOKED_UP,
     RETRY_FIRST_US,
     BlockUse,
     ResyncAction,
@@ -58,6 +60,7 @@ from garage_lite.core.errors import (
     StorageFailed,
     Unavailable,
 )
+from garage_lite.core.health.losses import RepairStatus
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.metrics import Histogram
@@ -151,6 +154,8 @@ class ResyncQueue:
         """True from the first fetched block until no block is due."""
         self.not_found: set[BlockHash] = set()
         """Up to LISTED_MAX needed blocks that no node had. `lost_blocks.py` removes them."""
+        self.repair = RepairStatus()
+        self.has_one_copy: Callable[[], bool] = bool
         self.start_bulk_fetch: Callable[[BlockHash], None] | None = None
         """Starts a bulk fetch, given a missing block. The queue waits for `end_bulk_fetch`."""
         self.bulk_progress: CopyProgress | None = None
@@ -324,8 +329,9 @@ class ResyncQueue:
             if self._is_bulk_running:
                 return []
             if not self._ahead:
-                if self.gate.reason is not None and not await self.gate.check():
-                    self._ahead.extend(await self._due_while_paused())
+                is_paused = self.gate.reason is not None and not await self.gate.check()
+                if is_paused or self._awaits_repair:
+                    self._ahead.extend(await self._due_once(may_fetch=not is_paused))
                 elif found := await self._next_due():
                     costs = await self._estimate(list(found))
                     self._ahead.extend(map(_Due, found, found.values(), costs, repeat(True)))
@@ -338,8 +344,12 @@ class ResyncQueue:
         self._busy.update(one.block for one in taken)
         return taken
 
-    async def _due_while_paused(self) -> list[_Due]:
-        """Return the next due blocks that have not been seen since fetches were first paused.
+    @property
+    def _awaits_repair(self) -> bool:
+        return self.repair.is_pending and self.has_one_copy()
+
+    async def _due_once(self, *, may_fetch: bool) -> list[_Due]:
+        """Return the next due blocks that have not been seen since some were first passed over.
 
         No peer is asked for the size of a block that this node never had.
         """
@@ -349,12 +359,12 @@ class ResyncQueue:
             self._passed_to = _QUEUE_START
             wait_us = RESCAN_US + PAUSED_RESCAN_US_PER_BLOCK * self.length
             self._pass_again_us = clock.monotonic_us() + wait_us
-        found, self._passed_to = await self._scan(self._passed_to)
-        self._passed_to += b"\0" * bool(found)
+        found, last = await self._scan(self._passed_to)
+        self._passed_to = last + b"\0" * (last != self._passed_to)
         self._scan_from = _QUEUE_START
         here = [one for one in found if not store.owns(one) or store.files.index.location(one)]
         costs = dict(zip(here, await self._estimate(here), strict=True)) if here else {}
-        return [_Due(one, due, costs.get(one, TransferCost()), False) for one, due in found.items()]
+        return [_Due(b, due, costs.get(b, TransferCost()), may_fetch) for b, due in found.items()]
 
     async def _next_due(self) -> dict[BlockHash, int]:
         """Return due blocks that no worker has taken, with their due times.
@@ -383,13 +393,14 @@ class ResyncQueue:
         """Return due blocks from `start` on, and the key of the last one, or else `start`."""
         end = due_key(self.store.clock.now_us() + 1, BlockHash(b""))
         found: dict[BlockHash, int] = {}
-        last = start
+        last, skips_lost = start, self._awaits_repair
         for keys, _ in self.store.tables.latest().scan(start, end):
             for key in keys:
                 due_us, block = due_of(key)
                 if block not in self._busy and block not in self.forwarded:
                     last = key
-                    found.setdefault(block, due_us)
+                    if not (skips_lost and self.store.is_marked_lost(block)):
+                        found.setdefault(block, due_us)
                     if len(found) == AHEAD_BLOCKS:
                         return found, last
             await asyncio.sleep(0)
@@ -432,7 +443,8 @@ class ResyncQueue:
         except NodeError as error:
             if isinstance(error, _DISK_DOWN) and not await self.gate.check():
                 return
-            log.warning("block %s: %s", block.hex(), error.message)
+            level = logging.DEBUG if self.repair else logging.WARNING
+            log.log(level, "block %s: %s", block.hex(), error.message)
             self.failed += 1
             await self._record_failure(block, due_us)
 
@@ -458,10 +470,13 @@ class ResyncQueue:
             if self.store.entry(block) is None:
                 raise ResyncEntryChanged
 
+        mark = self.store.tables.latest().get(lost_key(block))
+        if mark is None:
+            await self._write(lost_rows(block), guard)
+        elif mark == NOT_LOOKED_UP and not self.repair.is_pending:  # A peer may have had it then.
+            self.store.replica.block_marked(lost_key(block))
         if len(self.not_found) < LISTED_MAX:
             self.not_found.add(block)
-        if self.store.tables.latest().get(lost_key(block)) is None:
-            await self._write(lost_rows(block), guard)
 
     async def _skip_if_unused(self, block: BlockHash, due_us: int, seen: ResyncEntry) -> bool:
         """Postpone or dequeue a block that could not be fetched, and return True, unless stored

@@ -172,6 +172,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             return None
         case ["ancestry"]:
             return list(source.claimant.ancestry)
+        case ["repairing"]:
+            return source.claimant.is_repairing
         case ["left out", str() as address, list() as last, [list() as more, list() as fewer]] if (
             _are_ids(last) and all(isinstance(each, str) for each in (*more, *fewer))
         ):
@@ -281,6 +283,7 @@ class _RemoteSource:
         self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
         try:
             self.claimant = replace(self.claimant, ancestry=Ancestry(*await self.call("ancestry")))
+            self.claimant = replace(self.claimant, is_repairing=await self.call("repairing"))
         except BackupFailed as error:  # An older node does not know the request.
             if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
                 raise

@@ -52,7 +52,13 @@ from garage_lite.services.backup.repository.backend import (
 from garage_lite.services.backup.repository.blobs import BlobWriter
 from garage_lite.services.backup.repository.pack import TARGET_BYTES, Kind
 from garage_lite.services.backup.repository.retention import Retention
-from garage_lite.services.backup.repository.root import CHECKPOINT, Generation, Root, Summary
+from garage_lite.services.backup.repository.root import (
+    CHECKPOINT,
+    DURING_REPAIR,
+    Generation,
+    Root,
+    Summary,
+)
 from garage_lite.services.backup.repository.scratch import Scratch
 from garage_lite.services.backup.repository.tables import (
     Manifest,
@@ -198,7 +204,8 @@ class _Run:
         old = self.repository.root
         generations = (generation, *(each for each in old.generations if not each.is_checkpoint))
         root = replace(old, retention=self.retention or old.retention, generations=generations)
-        return replace(root, owner=self.source.claimant.owner).retained()
+        claimant = self.source.claimant
+        return replace(root, owner=claimant.owner).retained(claimant.is_repairing)
 
     async def _commit(self, generation: Generation) -> None:
         await commit_generations(self.repository, self.writer, self._root_with(generation))
@@ -258,6 +265,7 @@ class _Run:
             origin.run,
         )
         left_out = {b: name for b, name in self.left_out.items() if b in staging.buckets}
+        repair = {DURING_REPAIR: True} if self.source.claimant.is_repairing else {}
         generation = Generation(
             summary,
             [],
@@ -266,7 +274,7 @@ class _Run:
             lost,
             [*origin.problems, *problems],
             list(self.source.claimant.members),
-            origin.history | in_history(left_out),
+            origin.history | in_history(left_out) | repair,
         )
         if is_checkpoint:
             problems, history = [UNFINISHED, *generation.problems], generation.history

@@ -15,7 +15,7 @@ from garage_lite.core.backoff import backoff
 from garage_lite.core.disk.monitored_files import run_on_disk
 from garage_lite.core.errors import ClusterKeyUnavailable, DiskFull, Unavailable
 from garage_lite.core.health.backups import Progress
-from garage_lite.core.ids import BucketId
+from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.records import unpack
 from garage_lite.core.tasks import cancel_and_wait
@@ -137,6 +137,10 @@ class NodeFileRestore(FileRestoreJob):
             failures = failures + 1 if examined == self.report.examined else 1
             examined = self.report.examined
             await asyncio.sleep(backoff(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS))
+
+    async def _repair(self, blocks: list[BlockHash]) -> None:
+        if blocks:
+            await self._backups.node.workers.backups.repair_now(self.request.destination, blocks)
 
     async def _save_skipped(self) -> None:
         """The next restore into the same bucket that skips something replaces the file."""

@@ -4,6 +4,9 @@ These are ordinary conditional writes, so quotas, default encryption, default re
 notifications apply, and it works in a cluster. Nothing is deleted. A copy keeps its ETag, by which
 a repeated job knows what is done. It gets the present time, so that a lifecycle rule does not
 expire it again at once.
+
+An object that exists but lacks blocks first gets those back, and so stays as it is. It is written
+again only if that does not help.
 """
 
 from __future__ import annotations
@@ -25,13 +28,15 @@ from garage_lite.core.errors import (
     QuotaExceeded,
 )
 from garage_lite.core.health.backups import Progress
-from garage_lite.core.ids import BucketId
+from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model import tags
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
 from garage_lite.core.records import pack, stored
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.checksums import DigestSpec
+from garage_lite.core.store.objects.presence import absent_blocks, has_content
+from garage_lite.core.store.objects.reader import RowsGone
 from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
 from garage_lite.core.store.restore_plan import RestoreWarning
 from garage_lite.core.tasks import gather_or_cancel
@@ -57,6 +62,12 @@ from garage_lite.services.export.source import (
 
 _CONCURRENT_OBJECTS: Final = 4
 _ATTEMPTS: Final = 5
+_REPAIR_BLOCKS: Final = 768
+"""With the next batch of `absent_blocks`, that is the most that one request may name."""
+_DIFFERS: Final = (
+    "its present content can't be read, and is not in the backup; --overwrite replaces it with the"
+    " backup's older content"
+)
 _SSE_C: Final = (
     "it is encrypted with SSE-C; get it with `garage-lite export --from-backup --sse-c-key-file`"
 )
@@ -139,6 +150,8 @@ class FileRestoreJob(BucketJob):
         self.position: Position = Position()
         self.on_progress: Callable[[Progress], None] = lambda _: None
         self._reading: dict[bytes, int] = {}
+        self._damaged: set[bytes] = set()
+        """The keys of the present batch whose objects lacked a part of their content."""
         self.skipped: list[str] = []
         """A line for each object that was not restored, until `_save_skipped` takes them."""
         for action in ("restored", "kept", "notSent"):
@@ -157,6 +170,9 @@ class FileRestoreJob(BucketJob):
 
     async def _save_skipped(self) -> None:
         self.skipped.clear()
+
+    async def _repair(self, blocks: list[BlockHash]) -> None:
+        """Have the nodes restore these blocks. Without a running backup service, none can."""
 
     def _generation(self, repository: Repository) -> Generation:
         position, root, address = self.position, repository.root, self.request.destination
@@ -254,16 +270,17 @@ class FileRestoreJob(BucketJob):
     async def _restore_batch(
         self, source: BackupExportSource, batch: deque[Entry | DamagedEntry]
     ) -> None:
-        small = deque(e for e in batch if isinstance(e, Entry) and prefetched_bytes(e.version))
-        needed, position = list[Entry](), self.position
+        unseen = deque(each for each in batch if isinstance(each, Entry))
+        needed, absent, position = list[Entry](), list[BlockHash](), self.position
+        self._damaged.clear()
 
         async def compare() -> None:
-            while small:
-                entry = small.popleft()
-                current = await self._step(partial(self._current, entry.key), _ATTEMPTS)
+            while unseen:
+                entry = unseen.popleft()
+                current = await self._step(partial(self._examine, entry.key, absent), _ATTEMPTS)
                 is_same = current is not None and current.etag_text == entry.version.etag_text
                 if current is None or (self.request.overwrite and not is_same):
-                    needed.append(entry)
+                    needed.extend([entry] if prefetched_bytes(entry.version) else [])
 
         async def work() -> None:
             while batch:
@@ -281,6 +298,7 @@ class FileRestoreJob(BucketJob):
                 self.on_progress(self.amounts)
 
         await gather_or_cancel(compare() for _ in range(_CONCURRENT_OBJECTS))
+        await self._repair(absent)
         await source.prefetch(needed)
         await gather_or_cancel(work() for _ in range(_CONCURRENT_OBJECTS))
         await self._save_skipped()
@@ -289,6 +307,21 @@ class FileRestoreJob(BucketJob):
         with suppress(NoSuchKey):
             return await self._services.objects.head(self.bucket, key)
         return None
+
+    async def _examine(self, key: bytes, absent: list[BlockHash]) -> ObjectVersion | None:
+        """Return the current version, and add the blocks that it lacks to those to repair."""
+        if (current := await self._current(key)) is None:
+            return None
+        try:
+            async for blocks in absent_blocks(self._services.objects.storage, self.bucket, current):
+                self._damaged.add(key)
+                absent += blocks
+                if len(absent) >= _REPAIR_BLOCKS:
+                    some, absent[:] = absent[:], []
+                    await self._repair(some)
+        except RowsGone:
+            self._damaged.add(key)
+        return current
 
     def _note_read(self, key: bytes, size: int) -> None:
         self._reading[key] = size
@@ -316,14 +349,21 @@ class FileRestoreJob(BucketJob):
     async def _copy(self, source: BackupExportSource, entry: Entry) -> None:
         services, (key, saved) = self._services, entry[:2]
         current, is_doubtful = await self._current(key), source.may_be_outdated(entry)
-        if current is not None and current.etag_text == saved.etag_text:
-            self.report.unchanged += 1
-            return
-        if current is not None and not self.request.overwrite:
-            self._tally("kept").add(key, current.size)
-            return
-        if current is not None and is_doubtful:
-            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
+        if current is not None:
+            is_same, was_damaged = current.etag_text == saved.etag_text, key in self._damaged
+            storage = services.objects.storage
+            is_whole = not was_damaged or await has_content(storage, self.bucket, current)
+            if is_same and is_whole and was_damaged:
+                return self._tally("restored").add(key, current.size)
+            if is_same and is_whole:
+                self.report.unchanged += 1
+                return
+            if not (is_same or self.request.overwrite):
+                if not is_whole:
+                    raise Unreadable(_DIFFERS)
+                return self._tally("kept").add(key, current.size)
+            if is_doubtful and not is_same:
+                raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
         if saved.meta.needs_customer_key:
             raise Unreadable(_SSE_C)
         chunks = (await source.read(entry, False, None)).chunks

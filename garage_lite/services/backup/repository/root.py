@@ -41,6 +41,8 @@ from garage_lite.services.backup.repository.keys import (
 from garage_lite.services.backup.repository.retention import Candidate, Retention, kept
 
 FORMAT: Final = 2
+DURING_REPAIR: Final = "during_repair"
+"""The name in the `history` of a generation that was made while blocks were being restored."""
 CHECKPOINT: Final = "checkpoint"
 ROOT_BYTES_MAX: Final = 8 * MIB
 KEY_FILE_BYTES_MAX: Final = KIB
@@ -127,11 +129,18 @@ class Root:
     has_key_file: bool = False
     """Whether the key file was written, so that it is lost if it is missing."""
 
-    def retained(self) -> Root:
-        """Return the root without the generations that its policy does not keep."""
+    def retained(self, is_repairing: bool = False) -> Root:
+        """Return the root without the generations that its policy does not keep.
+
+        During a repair, any earlier generation may have a missing block, so the policy applies only
+        to those that were made during one.
+        """
         old = self.generations
         candidates = [Candidate(each.summary.made_ms, each.is_complete) for each in old]
-        return replace(self, generations=tuple(old[at] for at in kept(candidates, self.retention)))
+        keep = set(kept(candidates, self.retention))
+        if is_repairing:
+            keep.update(at for at, each in enumerate(old) if not each.history.get(DURING_REPAIR))
+        return replace(self, generations=tuple(old[at] for at in sorted(keep)))
 
 
 class SealedRoot(NamedTuple):

@@ -6,6 +6,6 @@ filling      writes a generation into the stores of that node
 salvage      reads what is left of damaged tables
 survey       finds what a generation lacks, and selects the rows to restore
 report       names all that a partial restore lacks
-healing      replaces the lost blocks of a single node from its backups
+healing      reads missing blocks for the repair of a running node
 saved_keys   reads the cluster keys from backups, for an import
 """

@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import (
-    AsyncGenerator,
     AsyncIterator,
     Awaitable,
     Callable,
@@ -24,9 +23,7 @@ from collections.abc import (
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.block.format import StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_index import INDEX_TABLES, decode_location, location_row
-from garage_lite.core.block.refcount import block_refs_prefix, slice_of_references
 from garage_lite.core.cluster.agreed_time import STATE_NAME as RUNNING_TIME
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -39,10 +36,10 @@ from garage_lite.core.disk.block.directories import (
     forget_placement,
     open_directories,
 )
-from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.lsm.recovery import set_position
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.disk.monitor import Disks
+from garage_lite.core.disk.pack.batches import BatchedWrite
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
@@ -102,8 +99,7 @@ from garage_lite.services.backup.restore.salvage import readable_chunks
 from garage_lite.services.backup.restore.survey import RESTORE_ORDER, RowSelection, Survey
 from garage_lite.services.backup.secret_file import with_passphrase
 
-_BATCH_BLOCKS: Final = 256
-"""How many blocks share one sync of the packs and one WAL record."""
+_NAMES_PER_QUERY: Final = 256
 _ROW_OVERHEAD_BYTES: Final = 16
 _MEMBER_SETTINGS: Final = tuple(
     catalog_row(Table.SETTING, name)
@@ -185,7 +181,7 @@ class Filling:
                     await self._write_external_values(store, replica, Table.INLINE)
                     await self._need_from("listed")
                 is_resumed = await self._skip_present(store)
-                await self._copy_blocks(blocks, store)
+                await self._copy_blocks(blocks, replica)
             # An interrupted restore of another generation may have left blocks that nothing needs.
             if self.missing_blocks or generation.lost_blocks or is_resumed:
                 await state.set(BLOCKS_LOST, b"\x01")
@@ -314,8 +310,8 @@ class Filling:
 
     async def _users_of(self, names: Sequence[bytes]) -> AsyncIterator[list[tuple[bytes, bytes]]]:
         """Yield each of these external values with the key of each row that has it."""
-        for at in range(0, len(names), _BATCH_BLOCKS):
-            some = names[at : at + _BATCH_BLOCKS]
+        for at in range(0, len(names), _NAMES_PER_QUERY):
+            some = names[at : at + _NAMES_PER_QUERY]
             statement = (
                 f"SELECT blob, key FROM unwritten WHERE blob IN ({','.join('?' * len(some))})"
             )
@@ -427,56 +423,26 @@ class Filling:
             self._size += sum(good.values())
         return has_any
 
-    async def _copy_blocks(self, blocks: PackedBlocks, store: MetadataStore) -> None:
-        async with contextlib.aclosing(self._good_blocks()) as batches:
-            batch = await anext(batches, None)
-            while batch is not None:
-                with blocks.begin_write() as write:
-                    count = 0
-                    while batch is not None and count + len(batch) <= _BATCH_BLOCKS:
-                        for affinity, some in _by_upload(blocks, store, batch):
-                            await write.add_stored(
-                                some, verify=False, sync=False, affinity=affinity
-                            )
-                        count += len(batch)
-                        self._done += len(batch)
-                        self._size += sum(stored.size for _, stored in batch)
-                        self._progress()
-                        batch = await anext(batches, None)
-                    await write.sync()
-                    await blocks.index.write(write.rows())
-
-    async def _good_blocks(self) -> AsyncGenerator[list[tuple[BlockHash, StoredBlock]], None]:
+    async def _copy_blocks(self, blocks: PackedBlocks, replica: Replica) -> None:
         async with contextlib.aclosing(needed_blobs(self._repository)) as batches:
-            async for batch in batches:
-                good = [(BlockHash(blob.name), blob.stored) for blob in batch if blob.stored]
-                if len(good) < len(batch):
-                    self.missing_blocks += len(batch) - len(good)
-                    bad = next(blob.name for blob in batch if not blob.stored)
-                    self.first_missing = self.first_missing or bad
-                for at in range(0, len(good), _BATCH_BLOCKS):
-                    yield good[at : at + _BATCH_BLOCKS]
+            with BatchedWrite(blocks, replica.durable) as write:
+                async for batch in batches:
+                    good = [(BlockHash(blob.name), blob.stored) for blob in batch if blob.stored]
+                    if len(good) < len(batch):
+                        self.missing_blocks += len(batch) - len(good)
+                        bad = next(blob.name for blob in batch if not blob.stored)
+                        self.first_missing = self.first_missing or bad
+                    await write.add(good)
+                    self._done += len(good)
+                    self._size += sum(stored.size for _, stored in good)
+                    self._progress()
+                await write.commit()
 
 
 async def _drop_pack_index(store: MetadataStore) -> None:
     for table in INDEX_TABLES:
         start = local_row(table, b"")
         await store.drop_range(start, after_prefix(start))
-
-
-def _by_upload(
-    blocks: PackedBlocks, store: MetadataStore, batch: StoredBlocks
-) -> list[tuple[Affinity | None, StoredBlocks]]:
-    """Group blocks so that those of one object go to one disk. Raises StorageFailed."""
-    if not blocks.context.choice.has_choice:
-        return [(None, batch)]
-    groups: dict[int | None, list[tuple[BlockHash, StoredBlock]]] = {}
-    for block, stored in batch:
-        start = block_refs_prefix(block)
-        rows = store.scan(start, after_prefix(start))
-        slice = slice_of_references(row for some in rows for row in zip(*some, strict=True))
-        groups.setdefault(slice, []).append((block, stored))
-    return [(None if slice is None else Affinity(slice), some) for slice, some in groups.items()]
 
 
 async def prepare_to_continue(

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.cluster.block.backups import Keep, Names
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
-from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -22,12 +21,9 @@ from garage_lite.services.backup.schedule.destinations import Destinations, impo
 from garage_lite.services.backup.schedule.priorities import Claim, Kind, Obstacle, plan
 
 if TYPE_CHECKING:
-    from garage_lite.services.backup.restore.healing import Healer
     from garage_lite.services.backup.schedule.jobs import OpenSource, Report
     from garage_lite.services.backup.schedule.runner import Runner
     from garage_lite.services.backup.time_left import Meter
-
-log = logging.getLogger(__name__)
 
 BUSY_SECONDS: Final = 5.0
 """How long a command waits for a place."""
@@ -44,8 +40,7 @@ class Dispatcher:
         self._restores: dict[Claim, Meter] = {}
         self._wake = asyncio.Event()
         self._is_started = False
-        self._healer: Healer | None = None
-        self._healing: Job | None = None
+        known.node.workers.backups.connect(lambda: known.record.readable(), self._read_blocks)
 
     def _now_s(self) -> float:
         return self._known.host.clock.monotonic_us() / 1e6
@@ -89,6 +84,7 @@ class Dispatcher:
     def wake(self) -> None:
         """Act on a change of the record or of the requests, and look at the folders."""
         self.dispatch()
+        self._known.node.workers.look_up_lost_blocks()
         self._wake.set()
 
     def dispatch(self) -> None:
@@ -118,7 +114,6 @@ class Dispatcher:
         try:
             while not self._known.node.workers.runner.is_stopping:
                 self._wake.clear()
-                self._start_healing()
                 self.dispatch()
                 for runner in self.runners():
                     if not self.is_in_use(runner.address):
@@ -127,13 +122,12 @@ class Dispatcher:
         finally:
             self._is_started = False
             runners = [*self._runners.values(), *self._removed]
-            jobs = [job for job in (self._healing, *(each.job for each in runners)) if job]
+            jobs = [job for each in runners if (job := each.job)]
             for job in jobs:
                 job.interrupt()
             await cancel_and_wait(*(each.looking for each in runners))
             for job in jobs:
                 await job.wait()
-            self._healing = None
 
     # --- jobs that go first
 
@@ -198,28 +192,14 @@ class Dispatcher:
             if runner.address == address and runner.job is not None:
                 await runner.job.wait()
 
-    def _start_healing(self) -> None:
-        """Take the blocks that a single node has lost from its backups."""
-        known, node = self._known, self._known.node
-        is_wanted = known.record.destinations and node.layout.single_node
-        if is_wanted and self._healing is None and node.workers.resync.not_found:
-            job = Job("Repair from backups", self._heal, self._end_healing, expected=(OSError,))
-            self._healing = node.workers.runner.start_job(job)
-
-    async def _heal(self) -> None:
+    async def _read_blocks(self, address: str, names: Names, keep: Keep) -> None:
+        """Serve the repair of this node or another one. See `Reader`."""
         await import_in_thread("restore.healing")
-        from garage_lite.services.backup.restore.healing import Healer
+        from garage_lite.services.backup.restore.healing import read_blocks
 
-        known = self._known
-        self._healer = self._healer or Healer(
-            known.host, known.node, lambda address: self.claiming(Kind.HEALING, address)
-        )
-        await self._healer.step([known.location_of(each) for each in known.record.destinations])
-
-    async def _end_healing(self, state: JobState, error: str | None) -> None:
-        self._healing = None
-        if error is not None:
-            log.error("Lost blocks can't be taken from the backups: %s", error)
+        location = await self._known.location(address)
+        async with self.claiming(Kind.HEALING, address):
+            await read_blocks(self._known.host, location, names, keep)
 
 
 def _is_looking(runner: Runner) -> bool:

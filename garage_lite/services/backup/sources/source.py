@@ -18,7 +18,7 @@ from collections.abc import (
     Iterator,
     Sequence,
 )
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, Protocol
 
 from garage_lite import __version__
@@ -27,6 +27,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_format import ID_BYTES as PACK_ID_BYTES
 from garage_lite.core.block.pack_index import decode_location, location_row
+from garage_lite.core.block.resync import NOT_LOOKED_UP
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import open_directories
@@ -520,6 +521,17 @@ def _stopped_history(
     return NodeHistory(_UnsavedState(rows).get, lambda: rows.sequence, lambda: losses), record
 
 
+def _awaits_repair(rows: ExaminedStore) -> bool:
+    """Return whether a stopped node will look blocks up in its backups once it runs."""
+    try:
+        marks = (mark for _, mark in table_rows(rows, Table.LOST_BLOCK))
+        return (
+            bool(BackupRecord.load(_UnsavedState(rows).get).readable()) and NOT_LOOKED_UP in marks
+        )
+    except DamagedRow:  # The damage makes the generation incomplete, which keeps the others.
+        return False
+
+
 def _stored_buckets(rows: ExaminedStore) -> list[Bucket]:
     """A row that can't be decoded is skipped, and the run reports it."""
     buckets = []
@@ -598,4 +610,5 @@ async def stopped_node(
         parts = NodeParts(host, config, key, *names, history, record, buckets=lambda: buckets)
         store, ancestry = metadata.rows.manifest.store_id, ancestry_of(state.get)
         claimant = await run(claimant_of, host, config, key, store, ancestry)
+        claimant = replace(claimant, is_repairing=await run(_awaits_repair, metadata.rows))
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

@@ -32,6 +32,10 @@ class ConditionDetail(TypedDict, total=False):
     """How far the clock is ahead, in seconds"""
     count: Count
     """Number of affected items"""
+    done: Count
+    """Number of blocks that have come back from a backup"""
+    total: Count
+    """Number of blocks that are being restored from a backup, including those"""
     version: Count | str
     """Layout version, or the software version of an update"""
     loss: str

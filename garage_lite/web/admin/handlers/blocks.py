@@ -80,6 +80,7 @@ async def retry_block_resync(
     for block in blocks:
         await context.blocks.queue_resync(block)
     context.workers.resync.notify()
+    context.workers.look_up_lost_blocks()
     return {"count": len(blocks)}
 
 

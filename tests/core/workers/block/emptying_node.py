@@ -31,13 +31,13 @@ class Box:
         box.sim, box.old, box.new = sim, files.disk("/old"), files.disk("/new")
         files.journal, files.paths = sim.journal, sim.paths
         box.node = node = await Node.open(files, directories, log_file_bytes=_LOG_BYTES, **options)
-        box.files, box.are_peers_up, box.has_backup = node.store.files, True, False
+        box.files, box.are_peers_up = node.store.files, True
         box.files.compaction.is_in_doubt = bool
         box.runner = WorkerRunner(node.clock, lambda: True)
         box.runner.add(ResyncWorker(node.queue, 1, node.variables))
         box.runner.add(PackWorker(node.store, box.files))
         box.examining = asyncio.create_task(box.files.disks.run())
-        healers = Healers(node.queue, lambda: box.are_peers_up, lambda: box.has_backup, _names)
+        healers = Healers(node.queue, lambda: box.are_peers_up, lambda: True, _names)
         box.jobs = EmptyingJobs(healers, node.state, box.runner)
         box.jobs.resume()
         box.runner.start()
@@ -48,6 +48,11 @@ class Box:
         self.examining.cancel()
         await self.node.close()
         return self.sim
+
+    def await_backup(self, is_pending):
+        """Stand in for a repair whose backup can't be read."""
+        repair = self.node.queue.repair
+        repair.is_pending, repair.obstacle = is_pending, "The backup is not connected."
 
     def directory(self, path):
         return next(each for each in self.files.directories if each.path == path)

@@ -197,13 +197,17 @@ def test_it_waits_for_whoever_may_have_an_unreadable_block(helper):
         box = await Box.open(await filled())
         box.spoil(CONTENTS[0])
         for is_restarted in (False, True):
-            box.are_peers_up, box.has_backup = helper != "peer", helper == "backup"
+            box.are_peers_up = helper != "peer"
+            box.await_backup(helper == "backup")
             await box.start()
             await box.waiting("not connected" if helper == "peer" else "backup")
             assert box.directory("/old").disk.state is DiskState.EMPTYING
             box = box if is_restarted else await Box.open(await box.close())
         box.node.peer[named(CONTENTS[0])] = CONTENTS[0]
         box.are_peers_up = True
+        if helper == "backup":
+            await eventually(lambda: box.files.has(named(CONTENTS[0])), box.status)
+            box.await_backup(False)
         record = (await box.finished()).record
         assert (record.unreadable_blocks, record.healed_blocks, record.lost_files) == (1, 1, [])
         await check_without_old_disk(box)
@@ -360,11 +364,12 @@ def test_a_torn_pack_on_a_disk_that_is_being_emptied_is_indexed_and_moved():
 def test_the_old_disk_is_kept_and_copied_again_if_the_new_one_is_lost_before_the_end():
     async def scenario():
         box = await Box.open(await filled(), {**BOTH, "/third": 1})
-        box.has_backup = True
+        box.await_backup(True)
         box.spoil(CONTENTS[0])
         await box.start(target="/new")
         await box.waiting("backup")
-        box.new.is_gone, box.has_backup = True, False
+        box.new.is_gone = True
+        box.await_backup(False)
         await box.waiting("/new")
         await box.start("/new", is_gone=True)
         await box.finished("/new")
@@ -476,7 +481,7 @@ def test_an_emptied_disk_that_is_listed_alone_is_used():
 def test_the_old_files_are_read_while_the_new_disk_is_missing():
     async def scenario():
         box = await Box.open(await filled())
-        box.has_backup = True
+        box.await_backup(True)
         box.spoil(CONTENTS[0])
         await box.start()
         await box.waiting("backup")

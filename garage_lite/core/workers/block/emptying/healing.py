@@ -1,7 +1,7 @@
 """Waits until the blocks that could not be copied are replaced, or are known to be lost.
 
-The resync workers and the backup service do the replacing. This module only hurries them, and
-watches the blocks that are marked as lost.
+The resync workers and the repair from backups do the replacing. This module only marks the blocks
+as lost, and watches them.
 """
 
 from __future__ import annotations
@@ -12,13 +12,17 @@ from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.core.block.pack_format import PackRecord
-from garage_lite.core.block.resync import Row, lost_key, lost_rows, resync_rows
+from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.model.rowkeys import after_prefix, block_of
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.block.emptying.record import LOST_FILES_MAX, EmptyingRecord
-from garage_lite.core.workers.block.presence import BATCH_BLOCKS, is_missing
+from garage_lite.core.workers.block.presence import (
+    MARKS_PER_BATCH,
+    is_lost,
+    is_needed,
+    marked_batches,
+)
 from garage_lite.core.workers.block.resync import LISTED_MAX, ResyncQueue
 
 POLL_SECONDS: Final = 0.5
@@ -32,8 +36,7 @@ class Healers:
 
     queue: ResyncQueue
     are_peers_up: Callable[[], bool]
-    backup_may_heal: Callable[[], bool]
-    """Returns whether a backup has yet to be searched for the blocks that no node has."""
+    has_peers: Callable[[], bool]
     names_of: Callable[[frozenset[BlockHash]], Awaitable[Sequence[str] | None]]
     """Returns the objects that need some blocks."""
 
@@ -45,26 +48,28 @@ async def heal(
 
     `report` is told what is in the way, or None. Raises NodeError.
     """
-    queue, store = healers.queue, healers.queue.store
+    queue, store, repair = healers.queue, healers.queue.store, healers.queue.repair
+    restored, were_up = repair.restored, healers.are_peers_up()
+    missing = await _queue_now(queue, store.referenced() if record.needs_search else _marked(queue))
     if record.needs_search:
-        found = await _queue_now(queue, store.referenced())
-        record.unreadable_blocks = max(record.unreadable_blocks, found)
-    were_up: bool | None = None
+        record.unreadable_blocks = max(record.unreadable_blocks, missing)
     while True:
         are_up, begun_us = healers.are_peers_up(), store.clock.monotonic_us()
-        if were_up is None or (are_up and not were_up):
+        if are_up and not were_up:
             await _queue_now(queue, _marked(queue))  # the next attempt may be an hour away
-        were_up = are_up
-        missing, undecided, sample = await _survey(queue)
-        record.healed_blocks = max(record.unreadable_blocks - missing, 0)
-        if missing and not (are_up and healers.are_peers_up()):
+        were_up, is_repairing = are_up, repair.is_pending and (are_up or bool(repair))
+        if not is_repairing:
+            restored = repair.restored
+            missing, undecided, sample = await _survey(healers)
+        left = max(missing - (repair.restored - restored), 0)
+        record.healed_blocks = max(record.unreadable_blocks - left, 0)
+        if is_repairing:
+            report(repair.obstacle)
+        elif missing and not (are_up and healers.are_peers_up()):
             text = "{n} unreadable blocks may be on a node that is not connected."
             report(coded("disk.job.peer_down", text, n=missing))
-        elif undecided:
+        elif undecided or (missing and repair.is_pending):
             report(None)
-        elif missing and healers.backup_may_heal():
-            text = "{n} unreadable blocks may be in a backup that has not been searched yet."
-            report(coded("disk.job.backup_pending", text, n=missing))
         else:
             break
         took_s = (store.clock.monotonic_us() - begun_us) / 1e6
@@ -90,29 +95,27 @@ async def look_again(healers: Healers, records: Sequence[EmptyingRecord]) -> Non
         if block in store.files.context.unreadable:
             await store.is_readable(block)
     queue.retry_soon()
-    missing, _, sample = await _survey(queue)
+    missing, _, sample = await _survey(healers)
     for record in records:
         if missing < record.lost_blocks:
             await _note_losses(healers, record, missing, sample)
 
 
 async def _marked(queue: ResyncQueue) -> AsyncIterator[BlockHash]:
-    start = lost_key(BlockHash(b""))
-    for keys, _ in queue.store.tables.durable().scan(start, after_prefix(start)):
-        for number, key in enumerate(keys):
-            if not number % BATCH_BLOCKS:
-                await asyncio.sleep(0)
-            yield block_of(key)
+    async for blocks in marked_batches(queue.store):
+        for block in blocks:
+            yield block
 
 
-async def _survey(queue: ResyncQueue) -> tuple[int, int, frozenset[BlockHash]]:
-    """Return the number of missing blocks, how many of them the peers have not denied yet, and up
-    to LISTED_MAX of them."""
-    missing = undecided = 0
+async def _survey(healers: Healers) -> tuple[int, int, frozenset[BlockHash]]:
+    """Return the number of missing blocks, how many of them a peer or a disk that is away may
+    still have, and up to LISTED_MAX of them."""
+    queue, missing, undecided = healers.queue, 0, 0
+    is_alone = not healers.has_peers() and queue.store.has_all_disks
     sample: set[BlockHash] = set()
     async for block in _marked(queue):
-        if is_missing(queue.store, block):
-            entry = queue.store.entry(block)
+        if is_lost(queue.store, block):
+            entry = None if is_alone else queue.store.entry(block)
             is_denied = block in queue.not_found or len(queue.not_found) >= LISTED_MAX
             missing += 1
             undecided += entry is not None and not (entry.errors and is_denied)
@@ -127,7 +130,7 @@ async def _queue_now(queue: ResyncQueue, blocks: AsyncIterator[BlockHash]) -> in
     batch: list[BlockHash] = []
     async for block in blocks:
         batch.append(block)
-        if len(batch) == BATCH_BLOCKS:
+        if len(batch) == MARKS_PER_BATCH:
             count += await _queue_batch(queue, batch)
             batch = []
     return count + await _queue_batch(queue, batch)
@@ -144,7 +147,9 @@ async def _queue_batch(queue: ResyncQueue, blocks: Sequence[BlockHash]) -> int:
             except StorageFailed:
                 if block not in files.context.unreadable:
                     raise
-        if is_missing(store, block):
+            if files.has(block):
+                continue
+        if is_needed(store, block):
             rows += resync_rows(block, store.clock.now_us()) + lost_rows(block)
             count += 1
     if rows:

@@ -12,12 +12,13 @@ import { html, useState } from "../../view.js";
 const isRunning = (report) => ["running", "waiting"].includes(report?.state);
 
 function progressOf(report) {
-  const { phase, bytesDone, bytesTotal, error } = report;
-  const isHealing = phase === "healing";
+  const { phase, bytesDone, bytesTotal, healedBlocks, unreadableBlocks, error } = report;
+  const [done, total, format] =
+    phase === "healing" ? [healedBlocks, unreadableBlocks, number] : [bytesDone, bytesTotal, bytes];
   return {
     label: t(`replace.${phase}`),
-    share: isHealing || !bytesTotal ? undefined : bytesDone / bytesTotal,
-    text: !isHealing && t("replace.copied", { done: bytes(bytesDone), total: bytes(bytesTotal) }),
+    share: total ? done / total : undefined,
+    text: t("replace.copied", { done: format(done), total: format(total) }),
     warning: error && serverText(error),
   };
 }
