@@ -166,6 +166,7 @@ def test_removed_markers_give_their_space_back(nodes, monkeypatch):
         for batch in batches:
             await first.run(lambda node, batch=batch: node.objects.delete_many(VERSIONED, batch))
         if nodes > 1:
+            await asyncio.sleep(2)  # The third replica must date the last batch before the jump.
             for hours, is_kept in ((24, True), (2, False)):
                 for sim in cluster.nodes:
                     sim.clock.skew_us += hours * HOUR * 1_000_000
