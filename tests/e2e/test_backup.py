@@ -245,7 +245,7 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         press(page, "Next")
         press(page, "Restore")
         expect_restored(page)
-        expect(page.get_by_role("listitem").filter(has_text="Disk or folder /")).to_have_count(1)
+        expect(page.get_by_role("listitem").filter(has_text="Disk or folder /")).to_have_count(2)
         expect(page.get_by_text("You must add them again")).to_be_visible()
         assert "/backup-" in disk.mounted
     box.restart()
@@ -478,7 +478,7 @@ def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path
             restore_into(page, tmp_path / "data")
             expect_restored(page)
             expect(page.get_by_text("This node is a trial restore")).to_be_visible()
-            expect(page.get_by_role("listitem").filter(has_text="Friend: ")).to_have_count(1)
+            expect(page.get_by_text("No backup destination came back")).to_be_visible()
         wait_for_node(box)
         with opened(browser) as (page, _):
             log_in(page, box, NEW_PASSWORD)

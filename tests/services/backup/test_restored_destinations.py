@@ -1,10 +1,15 @@
 """A restore says which backup destinations it brings back, and a new one soon is among them."""
 
 import asyncio
+import re
+from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
-from garage_lite.core.health.backups import ScheduleOptions
+from garage_lite.core.health.backups import BackupRecord, BackupSchedule, ScheduleOptions
+from garage_lite.web.console.wizard import restore
+from garage_lite.web.i18n import translate
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     DAY,
@@ -46,3 +51,14 @@ async def test_the_other_destinations_learn_of_a_new_one_unless_they_are_paused(
         await asyncio.sleep(HOUR / 10)
     places = FOLDER if is_paused else f"{FOLDER}, {FRIEND}"
     assert f"came back: {places}. " in await notes(host)
+
+
+def test_the_wizard_names_each_kind_of_destination_as_text():
+    ctx, places = Mock(t=partial(translate, "en")), ("/usb/<b>", "https://s3.example/a", FRIEND)
+    schedules = tuple(BackupSchedule(each, DAY, 0) for each in places)
+    ctx.console.node.admin.backups.record = BackupRecord(schedules)
+    assert re.findall("<li>(.*?)</li>", restore._destinations(ctx)) == [
+        "Disk or folder /usb/&lt;b&gt;",
+        "S3 server https://s3.example/a",
+        "Friend: paul",
+    ]
