@@ -25,7 +25,11 @@ from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker, use_of
 from garage_lite.core.workers.block.packs import PackWorker
-from garage_lite.core.workers.block.presence import PresenceCheck, distrust_lost_blocks
+from garage_lite.core.workers.block.presence import (
+    PresenceCheck,
+    awaits_blocks,
+    distrust_lost_blocks,
+)
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
@@ -316,7 +320,9 @@ class Workers:
         is_stuck = resync.gate.reason is not None or resync.persistent_errors > len(
             resync.not_found
         )
-        return is_stuck or self.is_catching_up() or self.block_moves.has_unchecked_partitions()
+        if is_stuck or self.is_catching_up() or self.block_moves.has_unchecked_partitions():
+            return True
+        return resync.repair.is_pending or awaits_blocks(resync)
 
     async def _on_corrupt_block(self, block: BlockHash) -> None:
         await self.store.write(resync_rows(block, self.store.clock.now_us()) + lost_rows(block))

@@ -209,6 +209,11 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
     return MissingBlocks(max(estimate, len(refused)), min(len(missing - refused), SAMPLE_BLOCKS))
 
 
+def awaits_blocks(queue: ResyncQueue) -> bool:
+    """Return whether a missing block is about to be fetched. Raises StorageFailed."""
+    return any(is_missing(queue.store, one) for one in islice(_due_blocks(queue), SAMPLE_BLOCKS))
+
+
 def _is_given_up(queue: ResyncQueue, block: BlockHash) -> bool:
     """Return whether the peers lack a block, or keep failing. One lost connection means neither."""
     entry = queue.store.entry(block)
