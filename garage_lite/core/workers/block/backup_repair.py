@@ -31,6 +31,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.pack.batches import BatchedWrite
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BACKUP_RANGE_BYTES
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.text.coded import coded, with_code
@@ -176,8 +177,9 @@ class BackupRepair:
             if not await self._count_missing(mark, most=1):
                 return None
             status.is_pending |= is_first
+            status.total = status.done + sum([len(each) async for each in self._candidates(mark)])
             try:
-                await self._restore(source, self._counted(mark))
+                await self._restore(source, self._candidates(mark))
                 searched.add(source)
             except _NotStored as error:
                 obstacle = error.message
@@ -202,13 +204,6 @@ class BackupRepair:
         async for marked in marked_batches(self._store, mark):
             if blocks := await self._fetcher.not_at_peers(marked):
                 yield blocks
-
-    async def _counted(self, mark: bytes) -> Names:
-        total = self._status.done
-        async for blocks in self._candidates(mark):
-            total += len(blocks)
-            yield blocks
-        self._status.total = total
 
     async def _count_missing(self, mark: bytes, most: int = 0, *, settles: bool = False) -> int:
         """Count the candidates that are really missing, until `most` are found if that is given.
@@ -256,7 +251,8 @@ class BackupRepair:
                 if blocks is None:
                     durable = await write.commit()
                 else:
-                    await store.files.check_room(sum(stored.size for _, stored in blocks))
+                    size = sum(stored.size for _, stored in blocks)
+                    await store.files.check_room(size or BACKUP_RANGE_BYTES)
                     durable = await write.add(blocks, verify=source.node != self._layout.node)
             except NodeError as error:
                 text = "The restored data can't be stored: {reason}"
