@@ -33,7 +33,7 @@ from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BACKUP_RANGE_BYTES
 from garage_lite.core.table.schema import Update
-from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.tasks import wait_for_event, yielding
 from garage_lite.core.text.coded import coded, with_code
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.presence import is_lost, marked_batches
@@ -125,6 +125,8 @@ class BackupRepair:
                 if obstacle is None and is_retry and (why := await self._pass(NOT_IN_BACKUPS)):
                     log.info("Lost blocks are looked up again later: %s", why)
                 has_marks = await self._has_marks(NOT_IN_BACKUPS)
+                if status.is_pending and obstacle is None:
+                    await self._forget_denials()
             except NodeError as error:
                 obstacle, has_marks = error.message, True
             failures = failures + 1 if is_retry and status.restored == before else 1
@@ -194,6 +196,14 @@ class BackupRepair:
         status.is_pending |= left > 0
         status.total = status.done + left if sources else 0
         return obstacle if left else None
+
+    async def _forget_denials(self) -> None:
+        """A peer that lacked a block may have restored it since, so that it was left out here."""
+        queue, rows = self._queue, self._store.tables.latest()
+        async for block in yielding(list(queue.not_found)):
+            if rows.get(lost_key(block)) != NOT_IN_BACKUPS:
+                queue.not_found.discard(block)
+        queue.retry_soon()
 
     async def _has_marks(self, mark: bytes) -> bool:
         async with aclosing(marked_batches(self._store, mark)) as batches:
