@@ -61,7 +61,7 @@ def time_cp(old: Path, copy: Path) -> float:
 def time_job(node: NodeProcess, old: Path) -> float:
     def ended() -> dict[str, object] | None:
         (answer,) = node.asked("GetDiskJobs?node=self")["success"].values()
-        return next((job for job in answer["jobs"] if job["ended"]), None)
+        return next((job for job in answer["jobs"] if not job["phase"]), None)
 
     uncache(old)
     begun = time.monotonic()

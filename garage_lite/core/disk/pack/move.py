@@ -273,7 +273,8 @@ class PackMover:
         def read(start: int, end: int) -> None:
             try:
                 with closing(self._files.open(copy.path, OpenMode.READ)) as file:
-                    found.update(file.read_at(start, end - start))
+                    for at in range(start, end, READ_BYTES):
+                        found.update(file.read_at(at, min(READ_BYTES, end - at)))
             except OSError as error:
                 copy.target.check_mounted()
                 if error.errno not in DISK_ERRNOS:
@@ -281,9 +282,9 @@ class PackMover:
                 raise copy.target.not_read_back() from error
             self._files.uncache(copy.path, 0, end)
 
-        for written in copy.written:
-            for start, end, _ in _gap(*written):
-                await self.on_target(copy.target, partial(read, start, end))
+        for start, end in copy.written:
+            for at in range(start, end, SYNC_BYTES):  # The kernel reads ahead within one step.
+                await self.on_target(copy.target, partial(read, at, min(at + SYNC_BYTES, end)))
         if found.digest() != copy.content.digest():
             raise copy.target.not_read_back()
 
