@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -199,3 +200,30 @@ def test_a_lost_disk_needs_room_for_what_can_come_back(machine):
                 check(RESERVE_MIB + needed_mib - 1, config)
             check(RESERVE_MIB, config, force=True)
         then()
+
+
+@pytest.mark.tier("slow")
+def test_a_running_backup_lets_go_of_the_old_disk_and_finishes(machine):
+    def held():
+        found = []
+        for link in Path(f"/proc/{machine.process.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                found.append(link.readlink())
+        return [path for path in found if path.is_relative_to(old)]
+
+    def backed_up():
+        status = machine.asked("GetBackupStatus")
+        return not status["isRunning"] and status["lastGood"]
+
+    old, schedule = machine.directory / "data", {"destination": str(machine.usb), "add": True}
+    machine.asked("SetBackupSchedule", {**schedule, "bandwidth": "4M"})
+    until(backed_up)  # Its cache is now on the old disk.
+    restart_with(machine, "data", "new")
+    machine.call("PUT", "film", os.urandom(40 * MIB))
+    machine.asked("StartBackup", {})
+    until(held)
+    machine.asked("RemoveDisk?node=self", {"disk": str(old)})
+    until(lambda: job_of(machine)["state"] == "finished", 90)
+    assert held() == [] and machine.asked("GetBackupStatus")["isRunning"]
+    assert until(backed_up, 90)["objects"] == 1
+    assert machine.asked("GetBackupStatus")["lastError"] is None
