@@ -14,9 +14,13 @@ from garage_lite.core.health.losses import Loss, LossKind, RepairStatus
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.text.coded import code_of, value_of
 from garage_lite.core.workers.block import lost_blocks, presence, resync
+from garage_lite.core.workers.block.presence import is_needed
 from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.files.restore import FileRequest
+from garage_lite.services.backup.left_out import BucketChanges
+from garage_lite.services.backup.sources.source import stopped_node
 from tests.objects import get, put
 from tests.services.backup.file_jobs import jobs_of
 from tests.services.backup.machine import BUCKET, command
@@ -31,8 +35,8 @@ from tests.services.backup.schedules import (
     run_all,
     serving,
 )
-from tests.services.backup.varied_data import doctor
-from tests.services.backup.world import FOLDER, SimHost, content
+from tests.services.backup.varied_data import doctor, write_varied
+from tests.services.backup.world import FOLDER, LOCATION, SimHost, content, ignore
 from tests.waiting import until, until_async
 
 MISSING = LossKind.MISSING_BLOCKS
@@ -243,6 +247,40 @@ async def test_retention_keeps_the_generation_that_a_repair_needs(by):
         assert await running.objects() == OBJECTS
         await run_all(service)
         assert len((await host.root()).generations) == 1
+
+
+@simulated
+async def test_a_backup_of_the_stopped_node_keeps_that_generation_too():
+    host, only_last = SimHost(), {"last": 1, "daily": 0, "weekly": 0, "monthly": 0}
+    async with backed_up(host, retention=only_last) as running:
+        host.unplug()
+        await lose(running, OBJECTS["a"])
+        await waiting(running)
+    host.plug_in()
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        await create(host, source, LOCATION, ignore, buckets=BucketChanges(["photos"]))
+    assert len((await host.root()).generations) == 2
+    async with serving(host) as (running, _):
+        await repaired(running)
+        assert await running.objects() == OBJECTS
+
+
+@simulated
+async def test_old_versions_parts_and_encrypted_objects_come_back_as_they_were():
+    host = SimHost()
+    async with serving(host) as (running, service):
+        await write_varied(running.node)
+        await service.set_schedule(FOLDER, 300 * DAY)
+        await run_all(service)
+        blocks = [block async for block in running.node.workers.store.referenced()]
+        stored = [block for block in blocks if is_needed(running.node.workers.store, block)]
+    remove_packs(host)
+    async with serving(host) as (running, _):
+        running.node.workers.check_presence()
+        await repaired(running)
+        assert len(stored) > 10 and running.node.workers.resync.repair.restored == len(stored)
+        assert all([await running.node.workers.store.is_readable(block) for block in stored])
+    assert doctor(host).sound
 
 
 def test_while_blocks_are_restored_nobody_is_offered_to_accept_their_loss():

@@ -11,9 +11,10 @@ from garage_lite.services.backup.repository.blobs import Blob
 
 async def needed_blobs(repository: Repository) -> AsyncGenerator[list[Blob], None]:
     """Yield every needed blob once, in batches, even without a good copy. Raises BackupFailed."""
+    has_files = any(each.format1 for each in repository.root.generations)
 
     async def from_file(name: bytes) -> Blob:
-        return Blob(name, await repository.read_block(BlockHash(name)))
+        return Blob(name, await repository.read_block(BlockHash(name)) if has_files else None)
 
     async with repository.blobs.read_needed() as batches:
         async for batch in batches:
