@@ -120,7 +120,8 @@ def test_a_backup_heals_what_it_has_and_the_rest_is_named(machine):
     folder.rename(machine.usb / "away")
     restart_with(machine, "data", "new")
     machine.cli("disk", "remove", str(old), "--no-wait")
-    until(lambda: "may be in a backup" in machine.cli("disk", "status"))
+    waiting = f"restoring 0 of 2 unreadable blocks. Waiting: The backup in {folder} can't be read"
+    until(lambda: waiting in machine.cli("disk", "status"))
     machine.cli("disk", "cancel", str(old))
     assert job_of(machine)["state"] == "canceled"
     machine.cli("disk", "remove", str(old), "--no-wait")
