@@ -71,7 +71,7 @@ class Disks(list):
         self.files = SimpleNamespace(**{c: only_system(c) for c in ("open", "names", "exists")})
 
 
-def warned(files, good, *, new=(), copies=1, change=bool):
+def warned(files, good, *, new=(), copies=1, change=bool, left_out=None):
     disks, folders = Disks(files), [each for each in (*good, *new) if each.startswith("/")]
     roles = [("/other", DiskRole.METADATA), ("/data", DiskRole.DATA)]
     for path, role in roles + [(each, DiskRole.BACKUP) for each in folders]:
@@ -79,6 +79,7 @@ def warned(files, good, *, new=(), copies=1, change=bool):
         disk.space = Measurement(1, 1, device=files.device(path))
     change(disks)
     scheduled = [BackupSchedule(each, 1, 0, 1 if each in good else None) for each in (*good, *new)]
+    scheduled = [e._replace(left_out=(left_out or {}).get(e.address, ())) for e in scheduled]
     layout = SimpleNamespace(copies=copies, data_copies=copies, roles=range(3))
     context = SimpleNamespace(
         layout=SimpleNamespace(history=SimpleNamespace(current=layout)),
@@ -96,6 +97,13 @@ def test_the_warning_needs_every_backup_to_be_on_one_of_the_nodes_disks(files):
     for safe in ([], ["/usb"], ["/luks", "/usb"], ["/luks", "/other"], ["/luks", "friend:bob"]):
         assert warned(files, safe) == []
     assert warned(files, ["/luks"], copies=2) == []
+
+
+def test_a_backup_elsewhere_counts_only_for_the_buckets_that_it_has(files):
+    both, photos = ["/luks", "friend:bob"], (b"photos",)
+    assert warned(files, both, left_out={"friend:bob": photos}) == ["/luks"]
+    assert warned(files, both, left_out={"/luks": photos}) == []
+    assert warned(files, both, left_out=dict.fromkeys(both, photos)) == []
 
 
 def test_a_disk_that_is_unplugged_or_emptied_causes_no_warning(files):

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.disk.fs.mounts import storage_of
-from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.health import file_systems
 from garage_lite.core.health.conditions import (
     BLOCKS_MISSING,
@@ -103,18 +102,21 @@ def _backups_beside_files(context: AdminContext) -> Iterator[file_systems.FileSy
     if backups is None or min(layout.copies, layout.data_copies, len(layout.roles)) > 1:
         return
     scheduled = backups.record.destinations
-    counted = {each.address for each in [e for e in scheduled if e.good_ms] or scheduled}
+    counted = [each for each in scheduled if each.good_ms] or scheduled
     present = [d for d in context.disks if d.space.total and d.state is not DiskState.EMPTIED]
-    folders = [d for d in present if d.role is DiskRole.BACKUP and d.path in counted]
-    if not folders or len(folders) < len(counted):  # The others are off-site or unplugged.
-        return
-
-    def storage(disk: Disk) -> set[str]:
-        return storage_of(context.disks.files, disk.path, disk.space.device)
-
-    shared = set.intersection(*map(storage, folders))
-    if any(shared & storage(each) for each in present if each.role is not DiskRole.BACKUP):
-        yield file_systems.FileSystemWarning(tuple(d.path for d in folders), "", Risk.ONLY_BACKUP)
+    places = {
+        disk: storage_of(context.disks.files, disk.path, disk.space.device) for disk in present
+    }
+    folders = {d.path: places[d] for d in present if d.role is DiskRole.BACKUP}
+    own = [places[disk] for disk in present if disk.role is not DiskRole.BACKUP]
+    # None stands for the buckets that no destination leaves out.
+    for bucket in (None, *sorted({one for each in counted for one in each.left_out})):
+        paths = tuple(each.address for each in counted if bucket not in each.left_out)
+        if paths and all(path in folders for path in paths):  # Others are off-site or unplugged.
+            shared = set.intersection(*(folders[path] for path in paths))
+            if any(shared & each for each in own):
+                yield file_systems.FileSystemWarning(paths, "", Risk.ONLY_BACKUP)
+                return
 
 
 def backlog_bytes(report: LocalGetNodeHealthResponse) -> int:
