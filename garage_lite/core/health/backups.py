@@ -72,6 +72,10 @@ IS_TRIAL: Final = coded(
 )
 
 
+REPAIRING: Final = "backup.repairing"
+"""The code of the problem of a run that lacks blocks which a repair may yet bring back."""
+
+
 def problem_codes(message: str) -> set[str]:
     """Return the codes of the problems that the message of an incomplete run names."""
     return set(value_of(message, "problems").split())
@@ -333,7 +337,7 @@ class BackupSchedule(NamedTuple):
         """Return whether to start a run. Recorded times in the future do not delay it.
 
         An incomplete run mostly has a lasting cause, so its retries soon end. That does not hold
-        once the node no longer has the unaccepted loss that the run has named.
+        once the node no longer has the unaccepted loss or the repair that the run has named.
         """
         if self.is_away:
             return False
@@ -341,6 +345,8 @@ class BackupSchedule(NamedTuple):
         names_loss = failure is not None and "backup.own_loss" in problem_codes(failure.message)
         if self.is_incomplete and (has_loss or not names_loss):
             pause_s *= 6 ** min(max(self.incomplete_runs - 1, 0), 6)
+        if failure is not None and REPAIRING in problem_codes(failure.message) and not has_loss:
+            pause_s = INTERVAL_SECONDS_MIN
         last_ms = failure.at_ms if failure else self.good_ms
         rule = Schedule(self.interval_s, pause_s, pause_s)
         failures = int(failure is not None)

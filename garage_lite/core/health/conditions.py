@@ -447,8 +447,11 @@ def _has_news_of_blocks(detail: Detail, told: Detail) -> bool:
 def _loss_remedy(loss: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
     """Yield the ways to get lost objects back, and the action that accepts their loss."""
     if "total" in loss.detail:
-        is_waiting = _missing_topic(loss.detail) == "blocks_restoring_waits"
-        yield RemedyAction("help_repair", page="settings") if is_waiting else _AWAIT_REPAIR
+        reason = loss.detail.get("reason")
+        if code_of(reason) == "repair.not_stored":
+            yield RemedyAction("disk_for_repair", page="settings/disks")
+        else:
+            yield RemedyAction("help_repair", page="settings") if reason else _AWAIT_REPAIR
         return
     kind = next(kind for kind, shown in KIND_OF_LOSS.items() if shown is loss.kind)
     if kind is LossKind.DAMAGED_METADATA:

@@ -13,12 +13,13 @@ from garage_lite.core.cluster.block.coordinator import BlockCoordinator
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
-from garage_lite.core.cluster.sync.losses import FollowUp, LossTracker
+from garage_lite.core.cluster.sync.losses import REPAIR_FACT, FollowUp, LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.directories import BLOCKS_LOST, DISK_JOBS
 from garage_lite.core.errors import DiskNotResponding, StorageFailed
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import BlockHash, NodeId
+from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
@@ -157,6 +158,12 @@ class Workers:
     def _start_repair(self, *, has_news: bool) -> None:
         if self.resync.repair.is_pending or self.backups.addresses() or self._has_peers():
             self._repair.start(has_news=has_news)
+
+    def is_any_repairing(self) -> bool:
+        """Return whether this node or another one has blocks to restore from a backup."""
+        peers, nodes = self._cluster.peers, self._layout.history.nodes()
+        facts = (peers.facts_of(node) for node in nodes) if isinstance(peers, Mesh) else ()
+        return self.resync.repair.is_pending or any(one.get(REPAIR_FACT) is True for one in facts)
 
     def look_up_lost_blocks(self, *, has_news: bool = False) -> None:
         """Have the backups asked for all lost blocks again, if there are any."""

@@ -12,7 +12,7 @@ from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.health.conditions import BLOCKS_MISSING, Observations, conditions
 from garage_lite.core.health.losses import Loss, LossKind, RepairStatus
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.text.coded import code_of, value_of
+from garage_lite.core.text.coded import code_of, value_of, with_code
 from garage_lite.core.workers.block import lost_blocks, presence, resync
 from garage_lite.core.workers.block.presence import is_needed
 from garage_lite.core.workers.runtime.job import JobState
@@ -187,6 +187,51 @@ async def test_a_full_disk_is_named_and_only_delays_the_repair():
 
 
 @simulated
+async def test_a_block_that_the_disk_does_not_keep_is_not_called_restored(monkeypatch):
+    host, bad = SimHost(), OBJECTS["a"][:64]
+    async with backed_up(host):
+        pass
+    remove_packs(host)
+    uncache = host.files.uncache
+
+    def lose_when_uncached(path, *where):
+        if "/node/data/packs/" in path and bad in host.read(path):
+            host.files.rot(path, host.read(path).index(bad))
+        uncache(path, *where)
+
+    async with serving(host) as (running, _):
+        monkeypatch.setattr(host.files, "uncache", lose_when_uncached)
+        running.node.workers.check_presence()
+        status = await waiting(running)
+        assert "is faulty" in status.obstacle and status.done == status.total - 1
+        assert await get(running.node, "photos", "b") == OBJECTS["b"]
+        monkeypatch.undo()
+        await repaired(running)
+        assert await running.objects() == OBJECTS
+
+
+@simulated
+async def test_a_run_during_a_repair_advises_no_deletion_and_is_repeated_after_it():
+    host, box = SimHost(), Box()
+    async with backed_up(host, box) as running:
+        service = running.service
+        await running.put(new=content(3))
+        await service.set_schedule(FRIEND, 300 * DAY, options=GENERATED)
+        await run_all(service)
+        await running.put(newer=content(4))
+        await run_all(service, FRIEND)
+        box.is_off = True
+        await lose(running, content(4))
+        await waiting(running)
+        await run_all(service, FOLDER)
+        message = service.scheduled(FOLDER).failure.message
+        assert "still being restored from a backup: 1" in message and "delete" not in message
+        box.is_off = False
+        await repaired(running)
+        await until_async(lambda: service.scheduled(FOLDER).failure is None, 180)
+
+
+@simulated
 async def test_a_lost_block_is_looked_up_ever_more_rarely_and_stays_lost_after_a_restart():
     host, opened = SimHost(), []
     async with backed_up(host) as running:
@@ -297,6 +342,8 @@ def test_while_blocks_are_restored_nobody_is_offered_to_accept_their_loss():
     assert (running.detail["done"], running.detail["total"]) == (2, 5)
     waits, actions = shown(RepairStatus(True, 2, 5, "The disk is full."))
     assert (waits.topic, actions) == ("blocks_restoring_waits", ["help_repair"])
+    full = with_code("The disk is full.", "repair.not_stored")
+    assert shown(RepairStatus(True, 2, 5, full))[1] == ["disk_for_repair"]
     lost, actions = shown(RepairStatus())
     assert lost.topic == "blocks_missing" and "accept_missing" in actions
     is_news = BLOCKS_MISSING.is_news
@@ -329,6 +376,16 @@ async def test_a_file_restore_gives_unreadable_files_their_blocks_and_keeps_thei
         assert await running.objects() == OBJECTS
         assert await node.objects.head(bucket.id, b"a") == before
         assert (await restore_files(running)).unchanged == len(OBJECTS)
+
+
+@simulated
+async def test_a_file_restore_that_overwrites_finds_damage_that_nothing_has_met_yet():
+    host = SimHost()
+    async with backed_up(host) as running:
+        damage(host, OBJECTS["a"], "/node/data")
+        report = await restore_files(running, overwrite=True)
+        assert (report.tallies["restored"].examples, report.unchanged) == (["a"], 3)
+        assert await running.objects() == OBJECTS
 
 
 @simulated

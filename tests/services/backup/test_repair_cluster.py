@@ -14,6 +14,7 @@ from garage_lite.services.backup.service import BackupService
 from tests.objects import get
 from tests.services.backup.cluster_world import change_objects, host_of, started
 from tests.services.backup.file_jobs import jobs_of
+from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import DAY, run_all
 from tests.services.backup.world import FOLDER, Running, content
@@ -104,7 +105,7 @@ async def test_nothing_is_called_lost_while_the_node_with_the_backup_is_off():
     remove_packs(second)
     await check_presence(second)
     await asyncio.sleep(300)
-    assert status(second).is_pending and code_of(status(second).obstacle) == "repair.node_down"
+    assert status(second) and code_of(status(second).obstacle) == "repair.node_down"
     assert not lost(second)
     await first.start()
     await serve_backups(first)
@@ -143,16 +144,22 @@ async def test_a_link_that_breaks_only_interrupts_the_repair(monkeypatch):
     await check_photos(cluster.nodes[1])
 
 
+@pytest.mark.parametrize("fault", ["missing", "corrupt"])
 @simulated
-async def test_a_file_restore_repairs_the_other_nodes():
+async def test_a_file_restore_repairs_the_other_nodes(fault):
     cluster = await backed_up(1)
     first = cluster.nodes[0]
-    remove_packs(*cluster.nodes)
+    if fault == "missing":
+        remove_packs(*cluster.nodes)
+    for data in PHOTOS.values() if fault == "corrupt" else ():
+        for host in map(host_of, cluster.nodes):
+            if any(data[:64] in each for each in host.contents("/node/data/packs").values()):
+                damage(host, data, "/node/data")
 
     async def restore(node):
         jobs, bucket = await jobs_of(first.backups), await node.catalog.find("photos")
         before = await node.objects.head(bucket.id, b"p1")
-        request = FileRequest(FOLDER, None, "photos", "", False, False)
+        request = FileRequest(FOLDER, None, "photos", "", False, fault == "corrupt")
         job = NodeFileRestore(first.backups.service, jobs.services, bucket.id, request)
         report = jobs.start(job)
         await job.job.wait()

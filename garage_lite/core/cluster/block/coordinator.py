@@ -281,9 +281,12 @@ class BlockCoordinator:
         """Like `get`, but in the stored form and at background priority."""
         return await self._read(block, self.store.files.get_stored, self.fetcher.fetch, True)
 
-    async def absent(self, blocks: Sequence[BlockHash]) -> list[BlockHash]:
+    async def absent(self, blocks: Sequence[BlockHash], *, verify: bool) -> list[BlockHash]:
         """Return those of up to 1,024 blocks that neither this node nor a peer that answers has on
-        an available disk. Raises StorageFailed."""
+        an available disk. With `verify`, the copies are read first. Raises StorageFailed."""
+        for block in blocks if verify else ():
+            if not (self.store.is_known_present(block) and await self.store.is_readable(block)):
+                await self.fetcher.have_checked(block)
         elsewhere = [block for block in blocks if not await self.store.files.confirm(block)]
         return await self.fetcher.not_at_peers(elsewhere)
 

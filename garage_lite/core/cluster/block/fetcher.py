@@ -153,6 +153,14 @@ class BlockFetcher:
                 blocks = [one for one, has in zip(blocks, reply.payload, strict=True) if not has]
         return blocks
 
+    async def have_checked(self, block: BlockHash) -> None:
+        """Have the peers read their copies of a block, so that they no longer offer a bad one."""
+        for node in self.sources(block):
+            try:
+                await self._cluster.call(node, CHECK, block, priority=BACKGROUND)
+            except NodeError as error:
+                log.debug("block %s: node %s: %s", block.hex(), node.hex()[:16], error.message)
+
     async def close(self) -> None:
         await self._cleanup_tasks.cancel()
 

@@ -186,9 +186,12 @@ class BlockDirectory:
     def full_error(self) -> DiskFull:
         return DiskFull(f"disk full: {self.path} has only its reserved space left")
 
-    def not_read_back(self) -> NotReadBack:
+    def not_read_back(self, *, has_old_copy: bool = True) -> NotReadBack:
         """Mark the disk as failing, and return the error for a copy that it has not kept."""
         self.disk.note(DiskEvent.READ_FAILED, coded("disk.lost_copy", "a copy can't be read back"))
+        if not has_old_copy:
+            text = "The disk of {path} is faulty: what was written to it can't be read back."
+            return NotReadBack(coded("repair.not_read_back", text, path=self.path))
         text = (
             "The new disk, {path}, is faulty: what was copied to it can't be read back. The old"
             " disk still has that data. Check the new disk's cable, or replace it."

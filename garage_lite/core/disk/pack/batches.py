@@ -34,7 +34,16 @@ class BatchedWrite:
     which is no longer needed is deleted.
     """
 
-    def __init__(self, files: PackedBlocks, rows: View, more_rows: MoreRows | None = None) -> None:
+    def __init__(
+        self,
+        files: PackedBlocks,
+        rows: View,
+        more_rows: MoreRows | None = None,
+        *,
+        reads_back: bool = False,
+    ) -> None:
+        """With `reads_back`, a block that the disk has not kept is left out, and then raises."""
+        self._reads_back = reads_back
         self._files, self._rows, self._more_rows = files, rows, more_rows
         self._write = files.begin_write()
         self._blocks: list[BlockHash] = []
@@ -78,8 +87,12 @@ class BatchedWrite:
         try:
             if blocks:
                 await write.sync()
+                bad = await write.drop_unreadable() if self._reads_back else {}
+                blocks = [block for block in blocks if block not in bad]
                 await self._files.index.update(rows)
                 self._files.context.unreadable.difference_update(blocks)
+                if bad:
+                    raise next(iter(bad.values())).not_read_back(has_old_copy=False)
         finally:
             self._begin_next()
         return len(blocks)

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Self, TypeVar
@@ -241,6 +242,24 @@ class PackWrite:
                 if copy.location is None:  # Unlike a record, a file is in use without a row.
                     self._packs.io.files.remove(copy.path)
                 raise directory.not_read_back()
+
+    async def drop_unreadable(self) -> dict[BlockHash, BlockDirectory]:
+        """Read the synced records past the page cache. Take the bad ones out of this write, and
+        return them with their directories."""
+        packs, bad = self._packs, dict[BlockHash, BlockDirectory]()
+
+        def read(pack: bytes) -> list[BlockHash]:
+            with suppress(OSError):  # The reads then fail too.
+                packs.io.files.uncache(packs.io.path_of(pack))
+            records = (each.record for each in self.appended if each.pack.id == pack)
+            return [record.block for record in records if not is_good(packs, record)]
+
+        for pack in dict.fromkeys(each.pack for each in self.appended):
+            found = await packs.context.read(partial(read, pack.id), pack.directory)
+            bad |= dict.fromkeys(found, pack.directory)
+        for block in bad:
+            self.split_off(block).close()
+        return bad
 
     async def _append_to(
         self,

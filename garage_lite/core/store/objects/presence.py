@@ -1,7 +1,8 @@
-"""Finds out whether the content of a version is there, without reading its blocks.
+"""Finds out whether the content of a version is there.
 
 A version's row says nothing about that. Whoever calls an object unchanged, or skips it because it
-exists, asks here first. A block whose corruption no read or scrub has met yet counts as present.
+exists, asks here first. A block whose corruption no read or scrub has met yet counts as present,
+unless the caller asks to `verify` it.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _BATCH_BLOCKS: Final = 256
 
 
 async def absent_blocks(
-    storage: Storage, bucket: BucketId, version: ObjectVersion
+    storage: Storage, bucket: BucketId, version: ObjectVersion, *, verify: bool = False
 ) -> AsyncGenerator[list[BlockHash], None]:
     """Yield, in batches, the blocks of a version that no node can supply now.
 
@@ -37,10 +38,10 @@ async def absent_blocks(
         async for span in spans:
             batch.append(span.block.hash)
             if len(batch) == _BATCH_BLOCKS:
-                if absent := await storage.blocks.absent(batch):
+                if absent := await storage.blocks.absent(batch, verify=verify):
                     yield absent
                 batch = []
-    if absent := await storage.blocks.absent(batch):
+    if absent := await storage.blocks.absent(batch, verify=verify):
         yield absent
 
 

@@ -194,7 +194,8 @@ class BackupRepair:
             return obstacle
         left = await self._count_missing(mark, settles=obstacle is None)
         status.is_pending |= left > 0
-        status.total = status.done + left if sources else 0
+        # With more copies, a node that is down explains the missing blocks, and is reported.
+        status.total = status.done + left if sources or self._queue.has_one_copy() else 0
         return obstacle if left else None
 
     async def _forget_denials(self) -> None:
@@ -273,7 +274,8 @@ class BackupRepair:
                 status.is_pending, status.obstacle = True, None
                 status.done, self._last_address = status.done + durable, source.address
 
-        with BatchedWrite(store.files, store.tables.latest(), self._queue_rows) as write:
+        rows = store.tables.latest()
+        with BatchedWrite(store.files, rows, self._queue_rows, reads_back=True) as write:
             try:
                 await keep([])  # Nothing is downloaded if no disk takes it.
                 await self._backups.read(source, names, keep)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from garage_lite.core.health.backups import INCOMPLETE, problem_codes
+from garage_lite.core.health.backups import INCOMPLETE, REPAIRING, problem_codes
 from garage_lite.core.health.conditions import has_only_errors
 from garage_lite.core.health.kinds import (
     TURNED_OFF,
@@ -23,6 +23,7 @@ from garage_lite.services.backup.service import BackupObservation
 from garage_lite.web.admin.protocol.context import AdminContext
 
 _FOR_PROBLEM: Final = {
+    REPAIRING: RemedyAction("backup_after_restoring"),
     "backup.key_unreadable": RemedyAction("import_cluster_key", page="settings/security"),
     "backup.own_loss": RemedyAction("backup_after_loss"),
     "backup.member_loss": RemedyAction("backup_after_loss"),

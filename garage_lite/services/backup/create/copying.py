@@ -22,7 +22,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.health.backups import Progress
+from garage_lite.core.health.backups import REPAIRING, Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import BACKUP_BLOCK_BYTES, MIB
 from garage_lite.core.model.rowkeys import (
@@ -34,7 +34,7 @@ from garage_lite.core.model.rowkeys import (
     with_table,
 )
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.coded import coded, with_code
 from garage_lite.services.backup.contents import (
     BUCKET_TABLES,
     LOCAL_TABLES,
@@ -499,6 +499,9 @@ class Copy:
         problems = []
         if staging.malformed_rows:
             problems.append(f"Metadata rows that can't be decoded: {staging.malformed_rows}")
+        if lost and self._source.claimant.is_repairing:  # Nobody is told to delete these objects.
+            text = "Blocks that are still being restored from a backup: {n}"
+            return [*problems, coded(REPAIRING, text, n=lost)]
         if lost:
             problems.append(
                 with_code(f"Blocks that no reachable node has: {lost}", "backup.blocks_unreachable")

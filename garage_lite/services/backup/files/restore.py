@@ -312,8 +312,9 @@ class FileRestoreJob(BucketJob):
         """Return the current version, and add the blocks that it lacks to those to repair."""
         if (current := await self._current(key)) is None:
             return None
+        storage, verify = self._services.objects.storage, self.request.overwrite
         try:
-            async for blocks in absent_blocks(self._services.objects.storage, self.bucket, current):
+            async for blocks in absent_blocks(storage, self.bucket, current, verify=verify):
                 self._damaged.add(key)
                 absent += blocks
                 if len(absent) >= _REPAIR_BLOCKS:

@@ -197,6 +197,7 @@ class Runner:
             return False
         is_retry = schedule.is_unfinished and self._now_s() >= self._retry_s
         has_loss = any(each.kind is not LossKind.REPAIRED for each in self._known.node.losses.open)
+        has_loss |= self._known.node.workers.is_any_repairing()
         is_due = now_ms is not None and (is_retry or schedule.is_due(now_ms, has_loss=has_loss))
         return is_new_policy or is_due
 

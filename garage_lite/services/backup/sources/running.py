@@ -10,7 +10,6 @@ from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
-from garage_lite.core.cluster.sync.losses import REPAIR_FACT
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.lsm.doctor import ExaminedStore
 from garage_lite.core.disk.monitor import Disk
@@ -18,7 +17,6 @@ from garage_lite.core.errors import DiskUnavailable, GarageLiteError, StorageFai
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BACKUP_FILTER_BYTES
-from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.node import Node
 from garage_lite.services.backup.history import NodeHistory, ancestry_of
 from garage_lite.services.backup.host import Host, InThread, threads
@@ -53,10 +51,7 @@ async def node_claimant(host: Host, node: Node) -> Claimant:
     members = () if is_single_node(history, node.key) else history.nodes()
     facts = node.key, node.metadata.position[0], ancestry_of(node.state.get), members
     claimant = await metadata_disk(node).run(claimant_of, host, node.config, *facts)
-    peers, is_repairing = node.cluster.peers, node.workers.resync.repair.is_pending
-    if isinstance(peers, Mesh):
-        is_repairing |= any(peers.facts_of(one).get(REPAIR_FACT) is True for one in history.nodes())
-    return replace(claimant, is_repairing=is_repairing)
+    return replace(claimant, is_repairing=node.workers.is_any_repairing())
 
 
 @contextlib.asynccontextmanager
