@@ -86,7 +86,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
-    recovery = tracker.last_recovery
+    recovery, repair = tracker.last_recovery, replace(context.workers.resync.repair)
     voltage = context.services.find(VOLTAGE)
     return Observations(
         me=context.facts.node.hex(),
@@ -110,9 +110,9 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         seconds_since_undervoltage=voltage.seconds_since_low() if voltage else None,
         damaged_blocks=context.workers.scrub.state.corruptions,
         missing_blocks=missing.failed,
-        repair=replace(context.workers.resync.repair),
+        repair=repair,
         is_fetching=any(missing),
-        is_checking=is_checking or context.workers.resync.repair.is_pending,
+        is_checking=is_checking or (repair.is_pending and not repair),
         compaction_error=metadata.compaction_error or None,
         unsaved_keys=tuple(key.record.id for key in keys if key.is_only_copy),
         missing_keys=tuple(key.record.id for key in keys if key.is_missing),
