@@ -22,7 +22,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.health.backups import REPAIRING, Progress
+from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import BACKUP_BLOCK_BYTES, MIB
 from garage_lite.core.model.rowkeys import (
@@ -501,7 +501,7 @@ class Copy:
             problems.append(f"Metadata rows that can't be decoded: {staging.malformed_rows}")
         if lost and self._source.claimant.is_repairing:  # Nobody is told to delete these objects.
             text = "Blocks that are still being restored from a backup: {n}"
-            return [*problems, coded(REPAIRING, text, n=lost)]
+            return [*problems, coded("backup.repairing", text, n=lost)]
         if lost:
             problems.append(
                 with_code(f"Blocks that no reachable node has: {lost}", "backup.blocks_unreachable")
