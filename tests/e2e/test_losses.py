@@ -108,3 +108,34 @@ def test_a_loss_is_accepted_in_the_console(browser, make_node, locale, title, af
     assert "older_metadata" not in node.cli("loss", "list")
     actions = [each["action"] for each in Client(node).ask("GET", "/api/audit")]
     assert "AcceptLosses" in actions
+
+
+def test_a_repair_that_waits_is_one_problem_without_an_offer_to_accept_it(
+    browser, make_node, tmp_path
+):
+    node, folder = make_node("one"), tmp_path / "backup"
+    node.start()
+    node.lay_out()
+    node.claim()
+    client = Client(node)
+    path = f"{client.bucket('photos')}/content"
+    assert client.call("PUT", path, random.Random(1).randbytes(100_000), key=NAME).status == 200
+    node.asked("SetBackupSchedule", {"folder": str(folder), "intervalSeconds": 86_400})
+    until(lambda: (now := node.asked("GetBackupStatus"))["lastGood"] and not now["isRunning"])
+    node.stop()
+    pack_files(node.directory / "data")[0].unlink()
+    folder.rename(tmp_path / "away")
+    node.start()
+    until(lambda: "It has to wait" in run(node, "troubles")[1], pause=0.2, log=node.log_tail)
+    cookie = node.log_in()
+    for locale, state, advice in (
+        ("en-GB", "0 of 1 blocks. It has to wait. The backup in", "Remove that obstacle"),
+        ("fr-FR", "sur 1. La réparation doit attendre. La sauvegarde", "Levez cet obstacle"),
+    ):
+        with opened(browser, locale=locale) as (page, _):
+            page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": node.url}])
+            page.goto(f"{node.url}/#/overview")
+            problem = page.get_by_role("article").filter(has_text=state)
+            expect(problem).to_contain_text(advice)
+            expect(page.get_by_role("main")).not_to_contain_text("accept")
+            look(page, f"repair-{locale}")

@@ -95,12 +95,14 @@ class BackupRepair:
         self._status.is_pending |= has_news
         self._wake.set()
         if self._job is None:
-            job = Job("Repair from backups", self._run, self._finish, progress=self._progress)
+            name = coded("repair.job", "Repair from backups")
+            job = Job(name, self._run, self._finish, progress=self._progress)
             self._job = self._runner.start_job(job)
 
     def _progress(self) -> str:
-        status = self._status
-        return status.obstacle or f"restoring {status.done} of {status.total} blocks" * bool(status)
+        if not (status := self._status).is_pending:
+            return coded("repair.later", "Lost blocks are looked up again later.")
+        return f"{status.done}/{status.total}"
 
     async def _finish(self, state: JobState, error: str | None) -> None:
         self._job, self._status.obstacle = None, error
