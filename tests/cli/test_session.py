@@ -74,6 +74,7 @@ ELSEWHERE = {
     "bucket max-retention": "test_vault_commands.py",
     "bucket compatibility": "tests/services/transfer/importing",
     "meta compact": "test_cluster_output.py",
+    "node acknowledge-undervoltage": "tests/e2e/test_hardware.py, with a sensor",
     "appliance": "tests/e2e, in a browser",
     "caretaker": "tests/privileged/test_command.py, started as systemd does",
     **dict.fromkeys(("setup-code", "reset-admin"), "test_appliance.py, without a node"),

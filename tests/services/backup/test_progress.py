@@ -68,12 +68,12 @@ async def test_a_resumed_first_backup_shows_its_share_of_the_whole(monkeypatch):
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 2 * BLOCK_BYTES)
     host, reports = SimHost(), Reports()
     async with host.running() as node:
-        await node.put(a=content(1, 40))
+        await node.put(a=content(1, 48))
         with pytest.raises(BackupFailed):
             await node.back_up(interrupt)
         copied = (await node.back_up(reports)).copied_blocks
     first = next(each for _, each in reports if each.phase == "blocks")
-    assert (first.done, first.total) == (40 - copied, 40) and 45 < first.percent < 75
+    assert (first.done, first.total) == (48 - copied, 48) and 45 < first.percent < 75
 
 
 def test_a_repeated_transfer_and_a_root_add_no_bytes():
