@@ -138,10 +138,14 @@ class Machine(SimNode):
         return examine_node(OfflineNode(*arguments, key_paths=config.cluster_key_paths), repair)
 
     async def troubles(self) -> set[str]:
-        """Return the kinds of problems and notices, and the actions that `troubles` advises."""
+        """Return the kinds of problems and notices, and the actions that `troubles` advises.
+
+        The pause that `pass_time` causes is left out, so that it can't stand in for a report.
+        """
         found = await self.run(lambda _: list_problems.run(self.admin, {}))
-        kinds = {each["kind"] for each in (*found["troubles"], *found["notices"])}
-        return kinds | {action["name"] for each in found["troubles"] for action in each["actions"]}
+        problems = [each for each in found["troubles"] if each["kind"] != "lifecycle_paused"]
+        kinds = {each["kind"] for each in (*problems, *found["notices"])}
+        return kinds | {action["name"] for each in problems for action in each["actions"]}
 
     async def back_up(self) -> None:
         """Let the schedule run once."""

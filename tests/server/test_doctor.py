@@ -143,8 +143,7 @@ def test_what_an_older_doctor_has_left_is_healed(with_doctor: bool) -> None:
             assert not site.first.doctor(repair=True).has_lost_data
             assert site.first.doctor(repair=False).findings.sound
         assert await lasting(site) == set(site.stored.objects)
-        # `lasting` has moved the clock by weeks.
-        assert await site.first.troubles() == {"lifecycle_paused", "check_date"}
+        assert not await site.first.troubles()
 
     simulate(test)
 
