@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Final
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.config_edit import read_settings
 from garage_lite.appliance.metadata_copy import MetadataCopy
+from garage_lite.appliance.old_disk import stored_rows
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.block.pack_index import PackState, state_row
 from garage_lite.core.disk.block.directories import reserve_of
-from garage_lite.core.disk.lsm.doctor import ExaminedStore
-from garage_lite.core.disk.lsm.recovery import recover
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.compaction import RESERVE_MIB
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.backups import BackupRecord
-from garage_lite.core.limits import LOG_FILE_BYTES, MIB
+from garage_lite.core.limits import MIB
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row, rest_of
 from garage_lite.core.ports import Files
-from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, nearest_existing
 from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
@@ -79,13 +77,7 @@ def _stored_bytes(files: Files, data: str) -> int:
 def _returning_bytes(files: Files, metadata: str, staying: set[str], has_peers: bool) -> int:
     """Return the size of the packs that no other directory has, as far as a backup can hold it."""
     present = {pack for path in staying for pack in list_packs(files, path)}
-    store = f"{metadata}/{METALOG}"
-    found = recover(files, store, bytes(16), LOG_FILE_BYTES, only_reads=True)
-    for sstable in found.opened.values():
-        sstable.close()
-    rows = ExaminedStore(files, store, SUFFIX_BYTES, found.manifest, memtable=found.memtable)
-    with closing(rows):
-        rows.open_sstables()
+    with stored_rows(files, f"{metadata}/{METALOG}") as rows:
         lost = sum(
             PackState.decode(value).indexed
             for keys, values in rows.scan(state_row(b""), after_prefix(state_row(b"")))

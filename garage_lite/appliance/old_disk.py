@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Mapping
-from contextlib import closing, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
 from typing import Any, Final
 
 from garage_lite.appliance.card_copy import DOMAIN_FILE, CardCopy, discard_outdated_copy, read_copy
@@ -197,10 +197,17 @@ def _remembered(files: Files, store: str) -> Mapping[bytes, KnownDirectory]:
     StorageFailed."""
     if not files.exists(store):
         return {}
+    with stored_rows(files, store) as rows:
+        return decode_remembered(rows.get(local_row(Table.NODE, f"state/{REMEMBERED}".encode())))
+
+
+@contextmanager
+def stored_rows(files: Files, store: str) -> Iterator[ExaminedStore]:
+    """Open a metadata store for reading, without changing it. Raises StorageFailed, OSError."""
     found = recover(files, store, bytes(16), LOG_FILE_BYTES, only_reads=True)
     for sstable in found.opened.values():
         sstable.close()
     rows = ExaminedStore(files, store, SUFFIX_BYTES, found.manifest, memtable=found.memtable)
     with closing(rows):
         rows.open_sstables()
-        return decode_remembered(rows.get(local_row(Table.NODE, f"state/{REMEMBERED}".encode())))
+        yield rows
