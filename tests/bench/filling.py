@@ -80,6 +80,14 @@ async def opened(metalog: str) -> MetadataStore:
     return await MetadataStore.open(LocalFiles(), metalog, SystemClock(), SystemEntropy(), options)
 
 
+async def compacted(store: MetadataStore) -> None:
+    """Wait until no compaction has run for a second."""
+    calm = 0
+    while calm < 4:
+        await asyncio.sleep(0.25)
+        calm = 0 if store.status().merging_rows else calm + 1
+
+
 async def write_object_rows(
     metalog: str, bucket: BucketId, count: int, name: Callable[[int], bytes]
 ) -> str:
@@ -95,10 +103,7 @@ async def write_object_rows(
             rows = []
     await store.commit(rows)
     filled = time.perf_counter()
-    calm = 0
-    while calm < 4:
-        await asyncio.sleep(0.25)
-        calm = 0 if store.status().merging_rows else calm + 1
+    await compacted(store)
     status = store.status()
     await store.close()
     return (
