@@ -6,8 +6,11 @@ small GET, so a feature that is off should add none.
 
 from __future__ import annotations
 
+import asyncio
 import os
+import ssl
 import sys
+from asyncio.selector_events import _SelectorSocketTransport
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,12 +18,20 @@ from contextlib import contextmanager
 import pytest
 
 import garage_lite
+from garage_lite.core.disk.block.blocking_io import BlockIo
 from garage_lite.core.limits import MEMORY_BODY_BUFFERS, MEMORY_SMALL_BLOCKS, MIB
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.store.objects import reader
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.writer import StoreOptions
-from tests.web.world import S3World
+from garage_lite.web.http import response
+from garage_lite.web.http.tls import Certificate
+from garage_lite.web.s3.service import S3Service
+from tests.sigv4 import UNSIGNED
+from tests.waiting import until_async
+from tests.web.certificates import make_certificate
+from tests.web.listener import listen
+from tests.web.world import S3World, request_bytes, stop_listener
 
 PACKAGE = os.path.dirname(garage_lite.__file__)
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -81,7 +92,67 @@ async def test_the_calls_and_thread_jobs_of_a_large_get_are_bounded(w, monkeypat
     # How often the socket's buffer is full depends on timing.
     steady = sum(count for name, count in added.items() if "BoundedConnection" not in name)
     assert added["DiskJobs.read"] == 8 // 4
-    assert steady <= 8 * 86, added
+    assert steady <= 8 * 64, added
+
+
+@pytest.mark.tier("medium")
+async def test_a_large_get_writes_its_blocks_without_copying_them(w, monkeypatch):
+    monkeypatch.setattr(response, "_TRANSPORTS_COPY", True)
+    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 3600)
+    content, written = os.urandom(10 * MIB), []
+    await w.call("PUT", "/bucket/key", body=content, unsigned=True)
+    write = _SelectorSocketTransport.write
+
+    def record(transport, data):
+        written.append((type(data), len(data)))
+        write(transport, data)
+
+    monkeypatch.setattr(_SelectorSocketTransport, "write", record)
+    assert (await w.call("GET", "/bucket/key")).body == content
+    _request, _head, first, *rest = written
+    assert first == (bytes, reader.PIECE_BYTES)
+    assert {kind for kind, _ in rest} == {memoryview}
+    assert rest[-12:] == [(memoryview, MIB // 2)] * 12
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("secure", [False, True])
+async def test_a_client_that_stops_reading_keeps_no_block(w, monkeypatch, tmp_path, secure):
+    held, read = set(), BlockIo.read
+
+    class Block(bytes):
+        def __del__(self):
+            held.remove(id(self))
+
+    def tracked(io, copy):
+        held.add(id(block := Block(read(io, copy))))
+        return block
+
+    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 3600)
+    content, taken = os.urandom(24 * MIB), 6 * MIB
+    await w.call("PUT", "/bucket/key", body=content, unsigned=True)
+    monkeypatch.setattr(BlockIo, "read", tracked)
+    files = make_certificate(tmp_path, "node")
+    certificate = Certificate(*map(str, files)) if secure else None
+    listener = await listen(S3Service(w.context), ["127.0.0.1:0"], certificate=certificate)
+    trust = ssl.create_default_context(cafile=files[0]) if secure else None
+    source, sink = await asyncio.open_connection(
+        "127.0.0.1", listener.ports[0], ssl=trust, server_hostname="localhost" if secure else None
+    )
+    sink.write(
+        request_bytes("GET", "/bucket/key", w.signer().sign("GET", "/bucket/key", "", UNSIGNED))
+    )
+    await source.readuntil(b"\r\n\r\n")
+    start = await source.readexactly(taken)
+    await until_async(lambda: held)
+
+    other = w.budget.reservation(lambda: None)
+    await other.acquire(w.budget.total, w.budget.total)
+    assert not held
+    other.close()
+    assert start + await source.readexactly(len(content) - taken) == content
+    sink.transport.abort()
+    await stop_listener(listener)
 
 
 async def test_cached_content_is_served_only_while_it_is_current_and_permitted(w):

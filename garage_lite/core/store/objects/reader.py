@@ -53,14 +53,15 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
+from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.memory_budget import RECLAIM_AFTER_S, Reservation
 from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.sse_s3 import content_key
 from garage_lite.core.store.objects.writer import Storage
 
 PIECE_BYTES: Final = 256 * 1024
-"""Maximum bytes handed to a client at a time. Each piece is a copy, so that its block can be
-freed."""
+"""Maximum bytes handed to a client at a time. Whatever waits for the client is a copy, so that its
+block can be freed."""
 _PIECE_BYTES_MIN: Final = 32 * 1024
 _PIECES_BYTES: Final = 32 * PIECE_BYTES
 """Total size of the pieces, divided among all blocks in flight. A piece stays in memory for as long
@@ -294,6 +295,9 @@ class _Fetch:
         self._storage = storage
         self._span = span
         self._cipher = cipher
+        self._position = span.first
+        self.is_done = False
+        """Whether the whole span has been returned."""
         self._content: memoryview | None = None
         self._was_dropped = False
         self._reservation = storage.budget.reservation(self.drop_block)
@@ -321,7 +325,7 @@ class _Fetch:
             for one, block, content in zip_longest(batch, blocks, contents):
                 if content is not None and len(content) == block.size:
                     one._content, one._prefetch_task = memoryview(content), None
-                    one.touch()
+                    one._reservation.touch()
                 else:
                     on_miss()
                     one._load_in(asyncio.create_task(one._load()))
@@ -335,20 +339,22 @@ class _Fetch:
         self._prefetch_task = task
         task.add_done_callback(_retrieve_exception)
 
-    async def pieces(self) -> AsyncGenerator[bytes, None]:
-        position, last = self._span.first, self._span.last
-        while position < last:
-            if self._content is None:
-                await self._get()
-            assert self._content is not None
-            count = self._storage.budget.reservation_count
-            least = _PIECE_BYTES_MIN // 2 if count > _CROWD_RESERVATIONS else _PIECE_BYTES_MIN
-            share = max(_PIECES_BYTES // count, least)
-            piece = bytes(self._content[position : min(last, position + min(share, PIECE_BYTES))])
-            position += len(piece)
-            if position == last:
-                self.close()
-            yield piece
+    async def next_view(self, most: int) -> memoryview:
+        """Return the next piece of the span, and close the fetch after the last one."""
+        if self._content is None:
+            await self._get()
+        assert self._content is not None
+        count = self._storage.budget.reservation_count
+        least = _PIECE_BYTES_MIN // 2 if count > _CROWD_RESERVATIONS else _PIECE_BYTES_MIN
+        size = min(max(_PIECES_BYTES // count, least), most)
+        view = self._content[self._position : min(self._span.last, self._position + size)]
+        self._position += len(view)
+        self.is_done = self._position == self._span.last
+        if self.is_done:
+            self.close()
+        else:
+            self._reservation.touch()
+        return view
 
     async def _get(self) -> None:
         while self._prefetch_task is not None:
@@ -383,9 +389,6 @@ class _Fetch:
                 self._storage.pool, self._cipher.decrypt, content, self._span.offset
             )
         self._content = memoryview(content)
-        self.touch()
-
-    def touch(self) -> None:
         self._reservation.touch()
 
     def drop_block(self) -> None:
@@ -447,8 +450,7 @@ class ObjectStream:
         self._lease.enter_context(storage.blocks.leases.hold(bucket, version.id))
         self._spans = spans_of(storage, bucket, version, start, end)
         self._fetches: deque[_Fetch] = deque()
-        self._pieces: AsyncGenerator[bytes, None] | None = None
-        self._next: bytes | None = None
+        self._next: Buffer | None = None
         self._give_way: asyncio.Handle | None = None
         """The scheduled release of this stream's blocks, while it waits for its client."""
         self._loop = asyncio.get_running_loop()
@@ -470,7 +472,8 @@ class ObjectStream:
         Raises Unavailable if the version was deleted since it was looked up.
         """
         try:
-            self._next = await self._advance()
+            await self._start_block()
+            self._next = bytes(await self._fetches[0].next_view(PIECE_BYTES))
         except RowsGone as error:
             await self.aclose()
             raise ContentGone from error
@@ -482,19 +485,33 @@ class ObjectStream:
         return self
 
     async def __anext__(self) -> bytes:
+        if (piece := await self.borrow()) is None:
+            raise StopAsyncIteration
+        return bytes(piece)
+
+    async def borrow(self, most: int = PIECE_BYTES) -> Buffer | None:
+        """Return the next piece without copying it, or None at the end.
+
+        The piece keeps its whole block in memory, outside the budget, so the caller must release it
+        before it waits for anything. `most` replaces PIECE_BYTES for a client that keeps up.
+        """
         self._cancel_give_way()
+        if self._left <= 0:
+            await self.aclose()
+            return None
         if self._loop.time() - self._handed_at >= RECLAIM_AFTER_S:
             self._steady_bytes = 0
         piece, self._next = self._next, None
         try:
             if piece is None:
-                piece = await self._advance()
+                if self._fetches[0].is_done:
+                    self._fetches.popleft()
+                    await self._start_block()
+                keeps_up = self._quick_blocks >= _BATCH_BLOCKS
+                piece = await self._fetches[0].next_view(most if keeps_up else PIECE_BYTES)
         except BaseException:
             await self.aclose()
             raise
-        if piece is None:
-            await self.aclose()
-            raise StopAsyncIteration
         self._left -= len(piece)
         self._steady_bytes += len(piece)
         self._handed_at = self._loop.time()
@@ -529,29 +546,15 @@ class ObjectStream:
         self._next = None
         self._left = 0
         self._lease.close()
-        pieces, self._pieces = self._pieces, None
-        if pieces is not None:
-            await pieces.aclose()
         await self._spans.aclose()
 
-    async def _advance(self) -> bytes | None:
-        while True:
-            if self._pieces is not None:
-                async for piece in self._pieces:
-                    self._fetches[0].touch()
-                    return piece
-                self._fetches.popleft().close()
-                self._pieces = None
-            if self._left <= 0:
-                return None
-            now = self._loop.time()
-            is_quick = now - self._block_started < _KEEPING_UP_SECONDS
-            self._quick_blocks = self._quick_blocks + 1 if is_quick else 0
-            self._block_started = now
+    async def _start_block(self) -> None:
+        now = self._loop.time()
+        is_quick = now - self._block_started < _KEEPING_UP_SECONDS
+        self._quick_blocks = self._quick_blocks + 1 if is_quick else 0
+        self._block_started = now
+        if len(self._fetches) < _BLOCKS_IN_FLIGHT:
             await self._look_ahead()
-            if not self._fetches:
-                return None
-            self._pieces = self._fetches[0].pieces()
 
     async def _look_ahead(self) -> None:
         """Top up the queue of fetches in flight.
@@ -559,15 +562,11 @@ class ObjectStream:
         A lone fetch runs in the consumer's task. A separate task would make reading a small object
         50% more expensive.
         """
-        if len(self._fetches) >= _BLOCKS_IN_FLIGHT:
-            return
         batching = self._wants_batch()
         wanted = len(self._fetches) + _BATCH_BLOCKS if batching else _BLOCKS_IN_FLIGHT
         new = []
         while self._unplanned > 0 and len(self._fetches) < wanted:
-            span = await anext(self._spans, None)
-            if span is None:
-                break
+            span = await anext(self._spans)
             self._unplanned -= span.last - span.first
             cipher = cipher_for(self._encryption, self._key, span.data)
             fetch = _Fetch(self._storage, span, cipher)
