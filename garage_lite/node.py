@@ -237,8 +237,9 @@ async def running_node(
         stop.push_async_callback(tracker.stopped, watch_changes(replica))
         _connect_losses(tracker, block_files.space, peers)
         gossip = LayoutGossip(layout, cluster)
+        blind = partial(_may_have_blind_writers, features, peers)
         tables = build_tables(
-            replica, layout, cluster, clock, entropy, recovering, gossip.exchange_with
+            replica, layout, cluster, clock, entropy, recovering, gossip.exchange_with, blind
         )
         stop_last.push_async_callback(tables.close)
         k2v = K2v(replica, tables, layout, cluster, recovering, clock, entropy)
@@ -371,6 +372,11 @@ def _start_keyring(
     return keyring
 
 
+def _may_have_blind_writers(features: FeatureGate, peers: Peers) -> bool:
+    """Return whether a node of release 1225d80 may be coordinating writes."""
+    return features.may_have_level_0() or (isinstance(peers, Mesh) and peers.is_connecting())
+
+
 def build_tables(
     replica: Replica,
     layout: ClusterLayout,
@@ -379,12 +385,19 @@ def build_tables(
     entropy: Entropy,
     recovery: RecoveryStatus,
     pull_layout: PullLayout,
+    has_blind_writers: Callable[[], bool],
 ) -> TableCoordinator:
     """Create the table coordinator, and serve this node's rows to its peers."""
     timestamps = Timestamps(replica, cluster, clock)
     # The replica service and the settings lease call each other.
     rows = RowService(
-        replica, layout, clock, timestamps.observe, recovery, lambda: settings.fresh()
+        replica,
+        layout,
+        clock,
+        timestamps.observe,
+        recovery,
+        lambda: settings.fresh(),
+        has_blind_writers,
     )
     rows.serve(cluster.endpoints)
     quorum = QuorumRows(cluster, rows)

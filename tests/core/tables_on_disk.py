@@ -59,6 +59,7 @@ def lone_tables(
         entropy,
         NothingLost(),
         no_peer_to_pull_from,
+        lambda: False,
     )
 
 

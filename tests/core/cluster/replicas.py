@@ -146,7 +146,14 @@ class Member:
             await self.layout.merge(self._world.members[node[0] - 1].layout.history)
 
         self.tables = build_tables(
-            self.replica, self.layout, cluster, self.clock, entropy, recovery, pull
+            self.replica,
+            self.layout,
+            cluster,
+            self.clock,
+            entropy,
+            recovery,
+            pull,
+            lambda: self._world.has_blind_writers,
         )
 
     async def close(self) -> None:
@@ -204,6 +211,7 @@ class Replicas:
         self.count = count
         self.page_rows: int | None = None
         """Maximum number of rows in the response to a range read."""
+        self.has_blind_writers = False
         self._holding = holding or count
         self.copies = copies or count
         self.calls: list[Call] = []

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from garage_lite.core.cluster.table.service import RowService
 from garage_lite.core.wire.features import FEATURE_LEVEL
+from tests.sim.cases.scripted import put, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, run
 
@@ -47,3 +49,24 @@ def test_the_level_follows_the_oldest_node_of_the_layout() -> None:
             await node.stop()
 
     run(main(), 5)
+
+
+def test_writes_look_up_arrivals_only_while_a_node_is_at_level_0(monkeypatch) -> None:
+    lookups, newest = [], RowService._newest
+    monkeypatch.setattr(
+        RowService, "_newest", lambda self, prefix: lookups.append(prefix) or newest(self, prefix)
+    )
+
+    async def test(cluster: Cluster) -> None:
+        last = cluster.nodes[-1]
+        for level in (FEATURE_LEVEL, 0, 2):
+            await last.stop()
+            last.feature_level = level
+            await last.start()
+            await asyncio.sleep(10)
+            lookups.clear()
+            await put(cluster, 0, b"small", None)
+            await asyncio.sleep(1)
+            assert bool(lookups) is (level == 0)
+
+    run_on(test)

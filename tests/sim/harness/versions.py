@@ -13,6 +13,7 @@ from typing import Any, Final
 import pytest
 
 from garage_lite.core.cluster.block.service import HAS, NEED
+from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, PREPARE
 from garage_lite.core.cluster.table.service import READ
 from garage_lite.core.cluster.table.settings_lease import APPLIED, RENEW
@@ -73,6 +74,7 @@ def writing_blindly(older: NodeId) -> Iterator[None]:
         return await tables.registers.decide(self._prefix, change, self._checks)
 
     with pytest.MonkeyPatch.context() as patching:
+        patching.setattr(FeatureGate, "may_have_level_0", lambda _: True)
         patching.setattr(VersionCommit, "write", write)
         yield
 

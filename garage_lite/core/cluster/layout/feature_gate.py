@@ -69,6 +69,7 @@ class FeatureGate:
         self._unsaved = False
         self._saver: asyncio.Task[None] | None = None
         self._closed = False
+        self._has_peer_at_level_0 = False
         self.level = cluster_level(layout.history.nodes(), self._known)
         """The cluster's feature level."""
         self.is_on_trial = is_on_trial
@@ -107,6 +108,13 @@ class FeatureGate:
         """Return a node's last known level, or 0 if it has never connected."""
         return self._known.get(node, 0)
 
+    def may_have_level_0(self) -> bool:
+        """Return whether a node of the layout is at level 0, or a connected one that has no role.
+
+        The latter coordinates requests too. After it has left, it counts until any peer connects.
+        """
+        return self.level == 0 or self._has_peer_at_level_0
+
     async def close(self) -> None:
         """Save the levels that are not durable yet, and save none afterwards."""
         self._closed = True
@@ -121,6 +129,8 @@ class FeatureGate:
 
         A crash before the save leaves this node as if it had been down when the peer connected.
         """
+        others = (self.level_of(peer) for peer in self._peers.connected() if peer != node)
+        self._has_peer_at_level_0 = 0 in (level, *others)
         if level == self._known.get(node):
             return
         self._known[node] = level

@@ -151,11 +151,13 @@ class RowService:
         observe: Callable[[int], None],
         recovery: RecoveryStatus,
         refresh_catalog: Callable[[], Awaitable[None]],
+        has_blind_writers: Callable[[], bool],
     ) -> None:
         """`observe` is called with every timestamp seen, so that this node's next one is greater.
 
         Reads of rows that `recovery` cannot vouch for are rejected. `refresh_catalog` waits until
-        the local catalog contains every acknowledged change.
+        the local catalog contains every acknowledged change. Late rows and arrival times are looked
+        up only while `has_blind_writers`. A row that arrived at another time counts as old.
         """
         self.counts = replica.counts
         self._replica = replica
@@ -166,6 +168,7 @@ class RowService:
         self._wait_for_confirmation = recovery.wait_for_confirmation
         self._knows_newest = recovery.knows_newest
         self._refresh_catalog = refresh_catalog
+        self._has_blind_writers = has_blind_writers
         self._arrivals = ArrivalTimes()
 
     def serve(self, endpoints: Endpoints) -> None:
@@ -304,7 +307,7 @@ class RowService:
     def _record_arrivals(
         self, changes: Sequence[Change], late: list[LateRow], *, new: bool
     ) -> None:
-        now_us = self._clock.now_us()
+        now_us, is_needed = self._clock.now_us(), self._has_blind_writers()
         for change in changes:
             key = change.key
             if table_of(key) != Table.OBJECT or isinstance(change, Removal):
@@ -312,8 +315,8 @@ class RowService:
             clock = timestamp_of(key).clock
             if not too_far_ahead(clock, now_us):
                 self._observe(clock)
-            if not new and clock < now_us - MAX_LEAD_US:
-                continue  # No write in flight can concern a row this old.
+            if not is_needed or (not new and clock < now_us - MAX_LEAD_US):
+                continue  # No blind write in flight can concern this row.
             newest_key = self._newest(object_prefix_of(key))
             is_current = self._knows_newest(key)
             if clock > (before := _clock_of(newest_key)) and is_current:

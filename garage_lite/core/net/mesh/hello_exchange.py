@@ -72,6 +72,8 @@ class HelloExchange:
         self._warnings = warnings
         self._spawn = spawn
         self._serial = 0
+        self.unfinished = 0
+        """Number of exchanges that this node has begun and that have not ended."""
         self.listeners: list[ConnectListener] = []
         """Called whenever a disconnected node becomes connected."""
 
@@ -83,6 +85,7 @@ class HelloExchange:
         session = cast(Session, link.user)
         self._serial += 1
         name = LinkId(self._relays.is_relayed(link), self._node, self._serial)
+        self.unfinished += 1
         try:
             hello = self._local.hello(link, name.serial).to_wire()
             reply = await session.call(HELLO, hello, timeout=HELLO_SECONDS, priority=URGENT)
@@ -93,6 +96,8 @@ class HelloExchange:
         except BaseException:
             link.close()
             raise
+        finally:
+            self.unfinished -= 1
 
     async def accept(self, link: Link, hello: Hello) -> Any:
         """Respond to a hello and add the link to the mesh. Errors raised here are sent to the

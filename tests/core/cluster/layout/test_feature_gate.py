@@ -20,6 +20,7 @@ from garage_lite.core.net.rpc.peers import NoPeers
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.wire.features import FEATURE_LEVEL, Feature
 from garage_lite.core.wire.hello import Hello
+from garage_lite.node import _may_have_blind_writers
 from tests.core.net.mesh.mesh_world import MeshNode, nodes
 from tests.core.tables_on_disk import TablesOnDisk
 from tests.waiting import until_async
@@ -74,6 +75,9 @@ class World:
         await peer.stop()
         peer.before_start = send_released_hello if released else lambda mesh: None
         await peer.start()
+
+    def has_blind_writers(self) -> bool:
+        return _may_have_blind_writers(self.gate, self.a.running)
 
     async def restart(self) -> None:
         await self.a.stop()
@@ -168,6 +172,44 @@ async def test_a_node_that_is_down_counts_with_its_last_level_across_a_restart(
     assert w.gate.supports(FEATURE) is not rolled_back
     await w.restart()
     assert w.gate.supports(FEATURE) is not rolled_back
+
+
+async def test_blind_writes_are_expected_from_a_member_until_it_reports_a_level(w: World) -> None:
+    await w.apply({w.a: STORAGE})
+    assert not w.has_blind_writers()
+    await w.apply({w.b: GATEWAY})
+    assert w.has_blind_writers(), "it was never seen"
+    for released in (False, True, False):
+        await w.restart_peer(w.b, released=released)
+        await w.connect(w.b)
+        await until_async(lambda: not w.a.running.is_connecting())
+        assert w.has_blind_writers() is released
+        await w.b.stop()
+        await w.restart()
+        assert w.has_blind_writers() is released, "it counts while it is down"
+
+
+async def test_blind_writes_are_expected_from_a_connected_node_without_a_role(w: World) -> None:
+    await w.apply({w.a: STORAGE})
+    await w.restart_peer(w.b, released=True)
+    await w.connect(w.b)
+    await w.connect(w.c)
+    assert w.gate.level == FEATURE_LEVEL and w.gate.may_have_level_0()
+    await w.restart_peer(w.b, released=False)
+    await w.connect(w.b)
+    assert not w.gate.may_have_level_0()
+
+
+async def test_blind_writes_are_expected_from_a_node_whose_hello_is_on_its_way(w: World) -> None:
+    """The node that was dialled may send requests as soon as it has the caller's hello."""
+    await w.apply({w.a: STORAGE})
+    await w.restart_peer(w.b, released=True)
+    seen = []
+    w.b.running.on_connected(
+        lambda *_: seen.append((w.gate.may_have_level_0(), w.has_blind_writers()))
+    )
+    await w.connect(w.b)
+    assert seen == [(False, True)]
 
 
 async def test_a_node_that_has_not_connected_yet_causes_no_warning(w, caplog):

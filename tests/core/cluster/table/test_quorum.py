@@ -401,6 +401,7 @@ async def test_a_write_succeeds_although_replicas_have_newer_rows() -> None:
 @simulated
 async def test_replicas_tell_an_older_coordinator_that_its_write_is_late() -> None:
     async with Replicas(3) as w:
+        w.has_blind_writers = True
         await w.members[1].plant(*small(9))
         assert await write_blindly(w[0], small(5))  # late on one replica
         await w.members[2].plant(*small(9))
@@ -411,6 +412,7 @@ async def test_replicas_tell_an_older_coordinator_that_its_write_is_late() -> No
 async def test_a_slow_blind_write_stands_if_read_repair_delivered_it_on_time() -> None:
     """The writer's own message reaches the reader's node after the write that replaced it."""
     async with Replicas(3) as w:
+        w.has_blind_writers = True
         w.freeze(2)
         w.round_trips[0, 1] = 1.0
         writing = asyncio.create_task(write_blindly(w[0], small(5)))
@@ -419,6 +421,18 @@ async def test_a_slow_blind_write_stands_if_read_repair_delivered_it_on_time() -
             await w[1].rows.write(small(number), (), WriteFlags.MERGE | WriteFlags.REPAIR)
         assert await writing
         assert not await write_blindly(w[0], small(6))
+
+
+@simulated
+async def test_a_blind_write_is_late_after_rows_whose_arrival_was_not_recorded() -> None:
+    async with Replicas(3) as w:
+        for number, is_recorded in ((3, True), (9, False)):
+            w.has_blind_writers = is_recorded
+            await w[1].write(small(number))
+            await asyncio.sleep(1)
+        w.has_blind_writers = True
+        assert not await write_blindly(w[0], small(5))
+        assert await write_blindly(w[0], small(10))
 
 
 @simulated
