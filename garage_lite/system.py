@@ -48,7 +48,7 @@ class SystemClock(Clock):
 
     def monotonic_us(self) -> int:
         # It also advances while the machine is suspended, so leases still expire on time.
-        return optional.boot_time_ns() // 1000
+        return optional.boot_clock()() // 1000
 
 
 class SystemEntropy:

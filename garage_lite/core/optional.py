@@ -19,7 +19,7 @@ import socket
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from types import ModuleType
 from typing import Any, Final
 
@@ -368,26 +368,21 @@ def tune_socket(sock: socket.socket, level: int, options: Mapping[str, int]) -> 
 
 
 @cache
-def _boot_clock() -> int | None:
+def boot_clock() -> Callable[[], int]:
+    """Return a monotonic clock in nanoseconds that also advances while the machine is suspended.
+
+    If the kernel has none, a warning is logged once and the clock stops during a suspension.
+    """
     clock = getattr(time, "CLOCK_BOOTTIME", _LINUX_CLOCK_BOOTTIME if is_linux() else None)
     if clock is not None:
         with contextlib.suppress(AttributeError, OSError):
             time.clock_gettime_ns(clock)
-            return clock
+            return partial(time.clock_gettime_ns, clock)
     _warn_once(
         "This system has no CLOCK_BOOTTIME, so a node can't measure how long its machine was"
         " suspended. Stop a node of a cluster before you suspend its machine."
     )
-    return None
-
-
-def boot_time_ns() -> int:
-    """Read a monotonic clock that also advances while the machine is suspended.
-
-    If the kernel has none, a warning is logged once and the clock stops during a suspension.
-    """
-    clock = _boot_clock()
-    return time.monotonic_ns() if clock is None else time.clock_gettime_ns(clock)
+    return time.monotonic_ns
 
 
 def usable_cores() -> int:

@@ -29,7 +29,7 @@ REFUSALS = ("ENOSYS", "EPERM", "EOPNOTSUPP")
 
 @pytest.fixture(autouse=True)
 def fresh_lookups() -> Iterator[None]:
-    cached = (optional._c_function, optional._boot_clock, optional._warn_once)
+    cached = (optional._c_function, optional.boot_clock, optional._warn_once)
     for function in cached:
         function.cache_clear()
     yield
@@ -223,12 +223,12 @@ def test_suspended_time_counts_although_python_lacks_the_constant(monkeypatch) -
     readings = {time.CLOCK_BOOTTIME: 123}
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
     monkeypatch.setattr(time, "clock_gettime_ns", readings.__getitem__)
-    assert optional.boot_time_ns() == 123
+    assert optional.boot_clock()() == 123
 
 
 def test_a_kernel_without_the_boot_clock_is_reported_once(monkeypatch, caplog) -> None:
     monkeypatch.setattr(time, "clock_gettime_ns", failing("EINVAL"))
-    readings = [time.monotonic_ns(), optional.boot_time_ns(), optional.boot_time_ns()]
+    readings = [time.monotonic_ns(), optional.boot_clock()(), optional.boot_clock()()]
     assert sorted(readings) == readings and readings[-1] <= time.monotonic_ns()
     (message,) = caplog.messages
     assert "CLOCK_BOOTTIME" in message

@@ -108,6 +108,8 @@ class ClusterLayout:
 
     history: LayoutHistory
     lookup: Lookup
+    ready: bool
+    """Whether a layout has been applied. Nothing can be stored before that."""
     single_node: bool
     """Whether this is the only node of the layout, or no layout has been applied yet."""
 
@@ -181,11 +183,6 @@ class ClusterLayout:
     async def synced(self, number: int) -> None:
         """Record that this node pushed all its rows in a round that began at ack floor `number`."""
         await self._edit(lambda history, now_us: history.synced(self.node, number))
-
-    @property
-    def ready(self) -> bool:
-        """Whether a layout has been applied. Nothing can be stored before that."""
-        return self.history.current.ready
 
     async def stage(
         self, changes: Mapping[NodeId, NodeRole | None], redundancy: ZoneRedundancy | None = None
@@ -336,6 +333,7 @@ class ClusterLayout:
 
     def _publish(self, history: LayoutHistory) -> None:
         self.history = history
+        self.ready = history.current.ready
         self.lookup = Lookup(history, self.mode)
         self.single_node = self.lookup.nodes == (self.node,) or not self.lookup.ready
 

@@ -193,13 +193,13 @@ def _note_opened(path: str) -> None:
     if not optional.can_open_if_cached():
         if len(_opened_ns) >= _RECENT_MAX:
             _opened_ns.clear()
-        _opened_ns[path] = optional.boot_time_ns()
+        _opened_ns[path] = optional.boot_clock()()
 
 
 def _open_cached(path: str) -> int:
     """If the kernel can't tell, only a file that was opened moments ago counts as cached."""
     if optional.can_open_if_cached() or (
-        optional.boot_time_ns() - _opened_ns.get(path, -_RECENT_NS) < _RECENT_NS
+        optional.boot_clock()() - _opened_ns.get(path, -_RECENT_NS) < _RECENT_NS
     ):
         with suppress(PermissionError):  # Only its owner may leave a file's access time alone.
             descriptor = optional.open_if_cached(path)
