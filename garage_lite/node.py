@@ -36,6 +36,7 @@ from garage_lite.core.cluster.sync.losses import (
 )
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.cluster.table.index_queries import IndexQueries
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
 from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
@@ -80,6 +81,7 @@ from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.files.index_answers import evaluate
 from garage_lite.core.store.host_names import HostNames, HostRecords
 from garage_lite.core.store.k2v.service import K2v
 from garage_lite.core.store.keyring.service import Keyring
@@ -98,6 +100,7 @@ from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.future_dates import FutureDateWorker
 from garage_lite.core.workers.high_water import HighWaterMarks
+from garage_lite.core.workers.index_build import start_index_build
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers
@@ -295,6 +298,8 @@ async def _start_services(
     if isinstance(peers, Mesh):
         peers.set_rate_limit(workers.peer_rate)
         peers.publish_fact(REPAIR_FACT, lambda: workers.resync.repair.is_pending)
+    start_build = partial(start_index_build, workers.runner, platform.update_final)
+    index = IndexQueries(tables, partial(evaluate, tables.replica), start_build)
     await _start_peering(stop, peers, state, gossip, sync)
     stop.callback(blocks.store.files.context.begin_stopping)
     return Node(
@@ -315,7 +320,7 @@ async def _start_services(
         objects=objects,
         uploads=uploads,
         copies=Copies(storage, objects, uploads),
-        listing=Listing(tables),
+        listing=Listing(tables, index),
         buckets=_buckets(config, storage, catalog, k2v, replicas, features, sync.cluster),
         keys=AccessKeys(tables, catalog, clock, entropy),
         k2v=k2v,
@@ -561,7 +566,9 @@ async def _open_store(
     await stop.enter_async_context(in_background(disks.run()))
     used = await directories_in_use(disks, config.data_dir, state, platform.survey)
     index = PackIndex(replica, platform.clock)
-    await marks.check(index, state, used, platform.survey, was_snapshot=was_snapshot)
+    now_us = platform.clock.now_us()
+    await marks.check(index, state, used, platform.survey, was_snapshot=was_snapshot, now_us=now_us)
+    replica.file_indexes.epoch = marks.epoch
     return metadata, replica, state, marks
 
 

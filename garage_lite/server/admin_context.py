@@ -46,6 +46,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         return "" if content is None else content.decode("utf-8", "replace")
 
     context = AdminContext(
+        file_index=node.listing.index,
         facts=_node_facts(node, mesh),
         clock=node.platform.clock,
         catalog=node.catalog,

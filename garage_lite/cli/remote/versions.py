@@ -21,7 +21,14 @@ if TYPE_CHECKING:
     )
 
 _EXAMPLES_MAX: Final = 10
-_USAGE_SUMS: Final = ("currentObjects", "oldVersions", "oldBytes", "deleteMarkers")
+_USAGE_SUMS: Final = (
+    "currentObjects",
+    "oldVersions",
+    "oldBytes",
+    "deleteMarkers",
+    "deletedFiles",
+    "deletedBytes",
+)
 _EMPTYING_SUMS: Final = ("versions", "bytes", "deleteMarkers", "uploads", "kept", "keptBytes")
 
 
@@ -36,6 +43,9 @@ async def versioning(context: Context, api: Api) -> None:
             ("Old versions:", f"{total['oldVersions']} ({format_size(total['oldBytes'])})"),
             ("Delete markers:", str(total["deleteMarkers"])),
         ]
+        if "deletedFiles" in total:
+            size = format_size(total["deletedBytes"])
+            rows.append(("In the bin:", f"{total['deletedFiles']} of the old versions ({size})"))
     context.json.show({"bucket": bucket, "usage": total})
     print_table(rows)
 
@@ -80,7 +90,8 @@ async def _usage(api: Api, bucket_id: str) -> BucketVersionUsage:
             line.show(f"{total['oldVersions']} old versions")
             part = await api.call(ops.GetBucketVersionUsage({**request, "after": after}))
             for name in _USAGE_SUMS:
-                part[name] += total[name]
+                if name in total:
+                    part[name] += total[name]
             total = part
     finally:
         line.clear()

@@ -3,6 +3,7 @@ peers or clients.
 
     replica          applies table changes to the metadata store as durable records
     range_reads      this replica's responses to range reads and listings
+    file_index       keeps the file indexes in step with the object rows, and builds them
     growth           which writes a node without space still accepts
     losses           the file that records unaccepted losses
     high_water       detects that the metadata is older than at the last run

@@ -3,9 +3,14 @@
 A node keeps a high-water mark in `metadata_dir` and in each data directory:
 
     garage-lite-position = store id (16) | sequence (8) | has stopped (1) | CRC-32 (4) | copy (4)
+                           | epoch (8) | CRC-32 of the first three fields and the epoch (4)
 
 `copy` repeats the CRC. Release cd694862 neither reads nor writes it, so it shows which release
 wrote the mark last.
+
+Only the mark in `metadata_dir` has an epoch. Releases up to 0.3.0 leave it as it is, so its CRC
+fails once one of them has run. The node then chooses another, which ends the validity of what those
+releases do not maintain (core/table/file_index.py).
 
 The mark is overwritten in place with a sequence number that is already durable, so a mark that is
 ahead of the store proves that records are gone. A mark that is missing, torn or out of date proves
@@ -37,6 +42,7 @@ log = logging.getLogger(__name__)
 
 _FIELDS: Final = Struct(">16sQ?")
 _CRC_BYTES: Final = 4
+EPOCH_BYTES: Final = 8
 _PROBE_BYTES: Final = 32
 _HASH_FOLDER: Final = re.compile("[0-9a-f]{2}/")
 
@@ -61,7 +67,18 @@ def read_mark(files: Files, directory: str) -> Mark | None:
     return Mark(*_FIELDS.unpack(content[: _FIELDS.size])) if len(content) > _FIELDS.size else None
 
 
-def write_mark(files: Files, directory: str, mark: Mark, *, create: bool, sync: bool) -> None:
+def read_epoch(files: Files, directory: str) -> bytes:
+    """Return the epoch, or nothing if an older release has written the mark. Raises OSError."""
+    start = _FIELDS.size + 2 * _CRC_BYTES
+    path, size = f"{directory}/{POSITION_NAME}", start + EPOCH_BYTES + _CRC_BYTES
+    content = read_whole(files, path, size) or b""
+    fields, epoch = content[: _FIELDS.size], content[start : start + EPOCH_BYTES]
+    return epoch if _with_crc(fields + epoch) == fields + content[start:] else b""
+
+
+def write_mark(
+    files: Files, directory: str, mark: Mark, *, create: bool, sync: bool, epoch: bytes = b""
+) -> None:
     """Overwrite a mark. Without `create`, nothing is written where a disk was unmounted.
 
     A failure is only logged, because the node works without marks.
@@ -70,8 +87,9 @@ def write_mark(files: Files, directory: str, mark: Mark, *, create: bool, sync: 
     try:
         is_new = create and not files.exists(path)
         with closing(files.open(path, OpenMode.CREATE if is_new else OpenMode.UPDATE)) as file:
-            content = _with_crc(_FIELDS.pack(*mark))
-            file.write_at(0, [content + content[-_CRC_BYTES:]])
+            content = _with_crc(fields := _FIELDS.pack(*mark))
+            more = _with_crc(fields + epoch)[len(fields) :] if epoch else b""
+            file.write_at(0, [content + content[-_CRC_BYTES:] + more])
             if sync:
                 file.sync()
         if is_new:

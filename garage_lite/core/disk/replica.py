@@ -15,6 +15,7 @@ from typing import Final
 from garage_lite.core.block.resync import NOT_LOOKED_UP
 from garage_lite.core.block.resync_counts import CountChange, ResyncCounts
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA, StorageSpace
+from garage_lite.core.disk.file_index import FileIndexes
 from garage_lite.core.disk.footprints import Footprints
 from garage_lite.core.disk.growth import (
     Row,
@@ -83,6 +84,7 @@ class Replica:
         self.durable: View = store
         self.ranges = store.listing_observer = RangeReads(store)
         self.footprints = Footprints(store)
+        self.file_indexes = FileIndexes(store, self.latest)
         self.once_settled = store.once_settled
         self.active_ms = 0
         """The time of the last write that was not `periodic`."""
@@ -159,6 +161,7 @@ class Replica:
             ):
                 raise space.limit_error()
             space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
+        rows += self.file_indexes.derive(rows)
         reserve = _CONTROL if control else _DELETION if deletes_only else _NONE
         try:
             written: Awaitable[object] = self._commit(changes, rows, reserve, over_limit)
@@ -173,6 +176,7 @@ class Replica:
         changes = [Removal(key) for key in tombstones]
         try:
             rows = plan_changes(changes, self.latest, now_ms, single_node=True, is_low=True)
+            rows += self.file_indexes.derive(rows)
             return [self._commit(changes, rows, _DELETION, False)]
         except NodeError:
             return []

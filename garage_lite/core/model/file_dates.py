@@ -13,7 +13,7 @@ from garage_lite.core.limits import METADATA_BYTES_MAX
 
 _USER_METADATA: Final = "x-amz-meta-"
 FILE_DATE_HEADER: Final = f"{_USER_METADATA}mtime"
-_SECONDS: Final = r"([0-9]{1,10})(?:\.([0-9]+))?"
+_SECONDS: Final = re.compile(r"([0-9]{1,10})(?:\.([0-9]+))?")
 """Seconds since 1970. A longer number is in some other unit."""
 
 Headers = tuple[tuple[str, str], ...]
@@ -22,7 +22,7 @@ Headers = tuple[tuple[str, str], ...]
 def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int) -> int:
     """Return the date in a version's headers, or `default_ms` if they have no valid one."""
     for name, value in headers:
-        if name == FILE_DATE_HEADER and (match := re.fullmatch(_SECONDS, value)):
+        if name == FILE_DATE_HEADER and (match := _SECONDS.fullmatch(value)):
             return int(match[1]) * 1000 + int((match[2] or "").ljust(3, "0")[:3])
     return default_ms
 
@@ -30,7 +30,7 @@ def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int) -> int:
 def with_file_date(headers: Headers, date_ms: int) -> Headers:
     """Add a date, unless the headers have one or have no room for it."""
     value = f"{date_ms // 1000}.{date_ms % 1000:03}"
-    if FILE_DATE_HEADER in dict(headers) or not re.fullmatch(_SECONDS, value):
+    if FILE_DATE_HEADER in dict(headers) or not _SECONDS.fullmatch(value):
         return headers
     dated = (*headers, (FILE_DATE_HEADER, value))
     text = "".join(name + value for name, value in dated if name.startswith(_USER_METADATA))

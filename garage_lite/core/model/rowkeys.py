@@ -116,6 +116,8 @@ class Table(IntEnum):
     """Queued event notifications (see core/model/notifications/events.py)."""
     LOST_BLOCK = 0x8E
     """The queued blocks that are lost, and not just late (see core/block/resync.py)."""
+    FILE_INDEX = 0x8F
+    """The files of the buckets that people open (see core/table/file_index.py)."""
 
 
 class CascadeKind:
@@ -149,9 +151,11 @@ BUCKET_ID: Final = slice(2, 34)
 BLOCK_HASH: Final = slice(2, 34)
 TRAILING_ID: Final = slice(-16, None)
 OBJECT_PREFIX: Final = slice(0, -TIMESTAMP_BYTES)
+INDEXED_NAME_AT: Final = 35
 """Named positions in a key, for hot loops. The accessors below describe the fields."""
 
 KEY_END: Final = b"\x00\x01"
+FOLDER_END: Final = b"\xff"
 _INVERT: Final = bytes(255 - byte for byte in range(256))
 _TIMESTAMP: Final = Struct(">QH16s")
 _OBJECT: Final = bytes((Table.OBJECT,))
@@ -494,6 +498,15 @@ def k2v_counter_row(prefix: bytes) -> bytes:
 
 def k2v_partition_key_of(counter_row_key: bytes) -> bytes:
     return unescape(counter_row_key[34 : -len(KEY_END)])
+
+
+def index_entry_of(row_key: bytes, name_bytes: int) -> tuple[bytes, bytes]:
+    """Return the object key and the rank in the key of an entry of the file index.
+
+    In that table, the bucket id and a byte for the kind of row precede INDEXED_NAME_AT.
+    """
+    end, name_at = row_key.index(FOLDER_END, INDEXED_NAME_AT), len(row_key) - name_bytes
+    return row_key[INDEXED_NAME_AT:end] + row_key[name_at:], row_key[end + 1 : name_at]
 
 
 def block_refs_prefix(block: BlockHash) -> bytes:

@@ -5,6 +5,7 @@ combine. The package is pure and must not know about disks or the network.
     specs            the declaration of each table: merge, trigger, tombstone rule, replication
     apply            turns updates into one WAL record, with all derived changes
     triggers         the changes that follow from a changed upload, part, reference or K2V item
+    file_index       the rows that serve sorted folders, searches, the bin and folder sizes
     write_batch      the WAL record under construction
     preconditions    checks that each replica evaluates before it applies a write
     fences           keeps aborted data and uploads from being committed

@@ -325,6 +325,7 @@ _DECLARATIONS: Final = (
     TableSpec(Table.PACK_GARBAGE),
     TableSpec(Table.NOTIFICATION),
     TableSpec(Table.LOST_BLOCK),
+    TableSpec(Table.FILE_INDEX, group=_METADATA),
 )
 
 SPECS: Final[Mapping[int, TableSpec]] = {spec.table: spec for spec in _DECLARATIONS}

@@ -5,6 +5,7 @@
     lifecycle        daily run of the bucket lifecycle rules
     lifecycle_scan   expiration of one bucket's versions and uploads
     future_dates     brings forward what a clock that was ahead has scheduled
+    index_build      runs the build of a bucket's file index
     notifications    delivery of queued event notifications
     snapshots        periodic metadata snapshots
     bucket_jobs      the reports and limits that a restore and a purge share

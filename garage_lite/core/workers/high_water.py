@@ -14,11 +14,13 @@ from garage_lite.core.disk.block.context import BlockCounts
 from garage_lite.core.disk.block.directories import BlockDirectory, knows_directories
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.high_water import (
+    EPOCH_BYTES,
     Mark,
     Position,
     older_metadata,
     ran_last,
     reached,
+    read_epoch,
     read_mark,
     unknown_block_files,
     unknown_packs,
@@ -43,6 +45,8 @@ class HighWaterMarks:
     """The marks of a node. A data disk is written to only if blocks change, so it can sleep."""
 
     def __init__(self, files: Files, metadata_dir: str, store: MetadataStore) -> None:
+        self.epoch = b""
+        """That of the last run, unless the rows may have changed without this code."""
         self.older: str | None = None
         """Why the metadata is out of date, if `check` has found that."""
         self.reached: Position | None = None
@@ -61,8 +65,9 @@ class HighWaterMarks:
         survey: DirectorySurvey,
         *,
         was_snapshot: bool,
+        now_us: int,
     ) -> None:
-        """Set `older`. Call it before the data directories are opened, which indexes new packs."""
+        """Set `older` and `epoch`. Call it before the data directories index their new packs."""
         files = self._files
         # A disk that hangs does so here, where that is expected.
         paths = (each.path for each in data_dirs if not each.read_only)
@@ -90,6 +95,16 @@ class HighWaterMarks:
             self.reached = await asyncio.to_thread(
                 reached, files, self._metadata_dir, directories, position
             )
+        elif not self._store.recorded_damage:
+            self.epoch = await asyncio.to_thread(self._last_epoch, position)
+        self.epoch = self.epoch or now_us.to_bytes(EPOCH_BYTES)
+
+    def _last_epoch(self, position: Position) -> bytes:
+        try:
+            has_run_last = ran_last(self._files, self._metadata_dir, position)
+            return read_epoch(self._files, self._metadata_dir) if has_run_last else b""
+        except OSError:  # `read_mark` has logged it
+            return b""
 
     @asynccontextmanager
     async def running(
@@ -138,9 +153,8 @@ class HighWaterMarks:
     ) -> None:
         mark = Mark(*self._store.position, has_stopped)
         if self._is_writing:
-            await asyncio.to_thread(
-                write_mark, self._files, self._metadata_dir, mark, create=create, sync=sync
-            )
+            write = partial(write_mark, create=create, sync=sync, epoch=self.epoch)
+            await asyncio.to_thread(write, self._files, self._metadata_dir, mark)
             await asyncio.gather(*(each.write(mark, sync=sync) for each in data_dirs))
 
 

@@ -82,6 +82,8 @@ def _own_copy(node: AttachedNode) -> AttachedNode:
     objects, listing = OwnObjects(storage), Listing(storage.tables)
     return replace(
         node,
-        admin=replace(node.admin, catalog=catalog, storage=storage, buckets=buckets),
+        admin=replace(
+            node.admin, catalog=catalog, storage=storage, buckets=buckets, file_index=None
+        ),
         s3=replace(node.s3, catalog=catalog, objects=objects, listing=listing),
     )

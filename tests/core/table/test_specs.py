@@ -57,4 +57,5 @@ def test_derived_rows_are_dropped_with_their_partition() -> None:
         Table.DEEP_VERSION,
         Table.BALLOT,
         Table.UNDECIDED,
+        Table.FILE_INDEX,
     }

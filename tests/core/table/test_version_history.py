@@ -28,6 +28,7 @@ from garage_lite.core.model.rowkeys import (
     timestamp_of,
 )
 from garage_lite.core.table import version_history
+from garage_lite.core.table.file_index import COMPLETE, IndexChanges
 from garage_lite.core.table.schema import Change, Removal, Update
 from garage_lite.core.table.version_history import (
     has_dependencies,
@@ -159,6 +160,28 @@ def test_every_order_ends_as_the_plain_definition_says(
             check(view, ever)
 
 
+@pytest.mark.tier("medium")
+@given(arrivals(), st.integers(1, 5), st.integers(1, 3), st.booleans())
+def test_the_file_index_is_always_as_a_build_would_make_it(met, top, at_once, has_blocks) -> None:
+    """In a cluster, versions with blocks hide older ones until they are confirmed."""
+    if has_blocks:
+        met = [v._replace(kind=VersionKind.BLOCKS) if v.has_data else v for v in met]
+        met += [v._replace(quorum_confirmed=True) for v in met]
+    view = DictView()
+    view.keep_index(BUCKET)
+
+    def apply(changes: list[Change]) -> None:
+        view.apply(changes, alone=not has_blocks)
+        state, *derived = view.of(Table.FILE_INDEX).items()
+        assert state[1].endswith(COMPLETE) and dict(derived) == view.index_built_anew(BUCKET)
+
+    with patch.object(version_history, "TOP", top):
+        for at in range(0, len(met), at_once):
+            apply([change for new in met[at : at + at_once] for change in put(new)])
+        for key, value in view.of(Table.OBJECT).items():
+            apply([Removal(key)] if gone(key, value) else [])
+
+
 def gone(key: bytes, value: bytes) -> bool:
     return ObjectVersion.decode(timestamp_of(key), value).removed
 
@@ -193,8 +216,12 @@ def many() -> DictView:
 )
 def test_100_000_versions_below_cost_no_reads(many: DictView, changes: list[Change]) -> None:
     many.rows_read = 0
-    many.plan(changes)
+    rows = many.plan(changes)
     assert many.rows_read <= 2 * version_history.TOP
+    many.rows_read = 0
+    own = {key: value for key, value in rows if key.startswith(PREFIX)}
+    IndexChanges(many, BUCKET).follow(PREFIX, own)
+    assert many.rows_read <= 3 * version_history.TOP
 
 
 def test_100_000_versions_below_are_not_read_to_find_one(many: DictView) -> None:

@@ -5,7 +5,11 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
+from garage_lite.core.disk.file_index import FileIndexes
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.apply import plan_changes
+from garage_lite.core.table.file_index import COMPLETE, STATE, IndexChanges, prefix_of
 from garage_lite.core.table.schema import Change
 from garage_lite.core.table.specs import SUFFIX_BYTES
 
@@ -18,6 +22,12 @@ class DictView:
         self.rows_read = 0
         """Number of rows returned by `with_prefix`."""
         self._keys: list[bytes] = []
+        self.indexes: FileIndexes | None = None
+
+    def keep_index(self, bucket: BucketId) -> None:
+        """Give an empty bucket a file index."""
+        self.indexes = FileIndexes(self, self)
+        self.rows[prefix_of(bucket, STATE)] = self.indexes.epoch + COMPLETE
 
     def get(self, key: bytes) -> bytes | None:
         return self.rows.get(key)
@@ -55,6 +65,7 @@ class DictView:
     ) -> list[bytes]:
         """Apply the changes, and return the keys that they touched."""
         planned = self.plan(changes, now_ms, alone=alone)
+        planned += self.indexes.derive(planned) if self.indexes else []
         for key, value in planned:
             if value is None:
                 self.rows.pop(key, None)
@@ -62,6 +73,14 @@ class DictView:
                 self.rows[key] = value
         self.settle()
         return [key for key, _ in planned]
+
+    def index_built_anew(self, bucket: BucketId) -> dict[bytes, bytes | None]:
+        """Return the rows of the bucket's file index as a build would derive them."""
+        plain = DictView()
+        plain.rows = self.of(Table.OBJECT)
+        changes = IndexChanges(plain, bucket)
+        assert changes.extend(b"", len(self.rows) + 1, 1 << 30) == COMPLETE
+        return dict(changes.rows())
 
     def of(self, table: int) -> dict[bytes, bytes]:
         return {key: value for key, value in sorted(self.rows.items()) if key[0] == table}

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import BinSelection, BinView
-from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.objects.delete import DeleteKey

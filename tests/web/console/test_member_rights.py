@@ -24,7 +24,7 @@ PERSONAL = """
     GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
     GET:/api/search GET:/api/links DELETE:/api/links/{link}
 """
-READS = """GET: GET:/sorted GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
+READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/links"""
 WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete

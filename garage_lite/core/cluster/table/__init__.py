@@ -13,6 +13,7 @@ Paxos. The pure rules are in core/table and core/paxos.py.
     prefetch         rows fetched along with an object's versions
     settings_lease   the lease under which the catalog is read locally
     usage            asks a bucket's replicas what counts against its quotas
+    index_queries    asks a bucket's replicas for answers from their file indexes
     node_state       small durable values that are local to this node
     paxos_acceptor   handles prepare, accept and learn
     paxos_proposer   sends the phases of one operation to the acceptors

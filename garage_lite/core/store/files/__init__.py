@@ -14,7 +14,8 @@ authorizes each operation itself, with the same table of implied actions as S3.
     search        sorting and searching a whole folder in bounded memory
     bin           the rows of the bin, in bounded memory
     folder_names  the existing folder that a typed name means
-    ordering      sort orders and name matching
+    indexed       sorted folders, searches, the bin and sizes from the replicas' file indexes
+    index_answers the answers of this replica's file index
     selection     the keys that a request for several files means, and their new names
     following     grants and links that follow a move
     continuing    tells the second run of a stopped rename from a merge

@@ -8,18 +8,18 @@ the browser to join.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.ports import Clock
-from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.versions.deleted import DeletedObject, DeletedPosition, deleted_page
+from garage_lite.core.store.versions.deleted import DeletedPosition, deleted_page
 from garage_lite.core.store.versions.deletions import Deletion, Row, RowSet, joined
 
 ROWS_MAX: Final = 500
@@ -112,7 +112,7 @@ class BinStretch:
     next: DeletedPosition | None = None
 
 
-class _Collector:
+class Collector:
     """Collects the rows of one stretch from deleted objects in key order."""
 
     def __init__(self, view: BinView, after_rank: bytes, start: bytes) -> None:
@@ -125,18 +125,19 @@ class _Collector:
     def is_full(self) -> bool:
         return len(self._open) + len(self.stretch.parts) >= ROWS_MAX
 
-    def add(self, found: list[DeletedObject]) -> None:
+    def add(self, found: Iterable[tuple[bytes, Deletion, int]]) -> None:
+        """Add the key, the deletion and the size of each."""
         view = self._view
-        for deletion, version, _ in found:
+        is_filtered = view.search or view.within
+        for key, deletion, size in found:
             # The folder's own marker is not listed.
-            if version.key == view.folder or not view.shows(version.key, deletion):
+            if key == view.folder or (is_filtered and not view.shows(key, deletion)):
                 continue
-            name = view.folder_of(version.key) or version.key
-            if name != self._name:
-                self.close(version.key)
-                self._name = name
-            files = 0 if version.key.endswith(b"/") else 1
-            self._open.append(Row(view.within or deletion, version.key, files, version.size))
+            if not (self._name.endswith(b"/") and key.startswith(self._name)):
+                self.close(key)
+                self._name = view.folder_of(key) or key
+            files = 0 if key.endswith(b"/") else 1
+            self._open.append(Row(view.within or deletion, key, files, size))
         self._open = joined(self._open)
         self._keep_first()
 
@@ -182,10 +183,10 @@ async def read_bin(
 ) -> BinStretch:
     """Read the versions in `scope` from `start` until they end or a limit is reached."""
     until_us = clock.monotonic_us() + READ_US_MAX
-    collector = _Collector(view, after_rank, start.marker.key)
+    collector = Collector(view, after_rank, start.marker.key)
     for _ in range(PAGES_MAX):
         page = await deleted_page(listing, bucket, scope, start)
-        collector.add(page.found)
+        collector.add((version.key, deletion, version.size) for deletion, version, _ in page.found)
         collector.stretch.read += page.read
         if page.next is None or collector.is_full or clock.monotonic_us() >= until_us:
             break

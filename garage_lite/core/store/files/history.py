@@ -10,8 +10,9 @@ from typing import Final
 from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import BinSelection, BinStretch, BinView, read_bin
-from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.store.files.indexed import indexed_bin
 from garage_lite.core.store.files.transfer import Transfers
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.objects.delete import DeleteKey
@@ -61,6 +62,14 @@ class History(Transfers):
     async def bin(self, view: BinView, after_rank: bytes, start: DeletedPosition) -> BinStretch:
         """Return the first rows of the next stretch of a folder's bin."""
         store, scope = self.store, self.rights.listable(view.folder, LIST_VERSIONS)
+        prefixes = self.rights.wholly_listable(scope, LIST_VERSIONS)
+        if prefixes and start.deletion is None:
+            last = start.marker.key
+            found = await indexed_bin(
+                store.listing, self.bucket.id, prefixes, view, after_rank, last
+            )
+            if found and all(scope.shows(each.row.path) for each in (*found.rows, *found.parts)):
+                return found
         return await read_bin(
             store.listing, store.clock, self.bucket.id, scope, view, after_rank, start
         )

@@ -1,18 +1,22 @@
-"""Lists a folder, walks all files below it, and searches."""
+"""Lists a folder, walks and counts all files below it, and searches."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import LIST_KEYS_MAX
+from garage_lite.core.model.access.actions import LIST_VERSIONS
+from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.store.files.folder_names import FolderNames
-from garage_lite.core.store.files.ordering import Order, Search
+from garage_lite.core.store.files.indexed import indexed_stretch, indexed_usage
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.files.search import (
+    READ_KEYS_MAX,
+    READ_US_MAX,
     Ranked,
     Stretch,
     View,
@@ -22,9 +26,22 @@ from garage_lite.core.store.files.search import (
     shown_page,
 )
 from garage_lite.core.store.listing.pages import ListMarker, ListPage
+from garage_lite.core.table.file_index import Usage
 
 START: Final = ListMarker(b"", False)
 PAGE_ENTRIES: Final = 200
+
+
+class FolderSize(NamedTuple):
+    files: int
+    size: int
+    next: ListMarker | None
+    is_whole: bool = False
+    """Whether it is the total of the folder, which replaces the parts that a scan has counted."""
+    is_exact: bool = True
+    """False if the replicas differ, as they do for a moment during an upload."""
+    usage: Usage | None = None
+    """For the bin and old versions, if the index has them and the principal may list them."""
 
 
 class Listings(Scope):
@@ -147,19 +164,53 @@ class Listings(Scope):
         view, scope = View(b"", Order("name", False), Search(words)), self.rights.listable(b"")
         return await search_small(self.store.listing, self.bucket.id, scope, view, keys_max)
 
-    async def search(self, view: View, start: ListMarker = START) -> Stretch:
+    async def search(
+        self, view: View, start: ListMarker | bytes = START, *, build: bool = True
+    ) -> Stretch:
         """Return the first entries of the next stretch of a sorted or searched folder.
 
-        A search from above an account's folders covers all of them. Raises AccessDenied.
+        A search from above an account's folders covers all of them. With `build`, a bucket that has
+        no file index gets one. Raises AccessDenied.
         """
-        rights, folder = self.rights, view.folder
+        rights, store, folder = self.rights, self.store, view.folder
         if rights.hides_unreadable:
             raise not_yours()
-        if view.search or rights.may_list(folder):
-            store, scope = self.store, rights.listable(folder)
-            return await read_stretch(
-                store.listing, store.clock, self.bucket.id, scope, view, start
+        if not (view.search or rights.may_list(folder)):
+            names = rights.folders_toward_own(folder)
+            own = sorted(Ranked(view.order.of_folder(name[len(folder) :]), name) for name in names)
+            return Stretch(own, len(own), len(own), None)
+        scope, bucket = rights.listable(folder), self.bucket.id
+        prefixes = rights.wholly_listable(scope) if view.search else [folder]
+        if prefixes and (start == START or isinstance(start, bytes)):
+            at = start if isinstance(start, bytes) else b""
+            found = await indexed_stretch(store.listing, bucket, prefixes, view, at, build)
+            if found and (not view.search or all(scope.shows(each.key) for each in found.entries)):
+                return found
+        mark = START if isinstance(start, bytes) else start
+        stretch = await read_stretch(store.listing, store.clock, bucket, scope, view, mark)
+        return stretch._replace(has_restarted=isinstance(start, bytes))
+
+    async def measure(self, folder: bytes, start: ListMarker = START) -> FolderSize:
+        """Count the files below a folder whose names may be listed. Raises AccessDenied."""
+        rights, store, bucket = self.rights, self.store, self.bucket.id
+        if rights.hides_unreadable:
+            raise not_yours()
+        scope = rights.listable(folder)
+        prefixes = rights.wholly_listable(scope)
+        if prefixes and (found := await indexed_usage(store.listing, bucket, prefixes, build=True)):
+            usage, is_exact = found
+            sees_old = not rights.may_be_denied(LIST_VERSIONS) and all(
+                rights.may_list(each, LIST_VERSIONS, deep=True) for each in prefixes
             )
-        names = rights.folders_toward_own(folder)
-        own = sorted(Ranked(view.order.of_folder(name[len(folder) :]), name) for name in names)
-        return Stretch(own, len(own), len(own), None)
+            files, old = usage.objects - usage.folder_markers, usage if sees_old else None
+            return FolderSize(files, usage.current_bytes, None, True, is_exact, old)
+        files = size = 0
+        until_us = store.clock.monotonic_us() + READ_US_MAX
+        for _ in range(READ_KEYS_MAX // LIST_KEYS_MAX):
+            page = await shown_page(store.listing, bucket, scope, start)
+            files += sum(not entry.key.endswith(b"/") for entry in page.entries)
+            size += sum(entry.size for entry in page.entries)
+            if page.next is None or store.clock.monotonic_us() >= until_us:
+                break
+            start = page.next
+        return FolderSize(files, size, page.next)

@@ -237,6 +237,14 @@ class Rights:
             raise not_yours()
         return found
 
+    def wholly_listable(self, scope: Listable, action: str = LIST_BUCKET) -> list[bytes] | None:
+        """Return prefixes that hold exactly the keys of `scope`, or None if it may have gaps."""
+        is_person = self.principal.kind in (Kind.ADMINISTRATOR, Kind.ACCOUNT)
+        if not is_person or self.may_be_denied(action):
+            return None
+        prefixes = scope.outermost
+        return prefixes if all(self.may_list(one, action, deep=True) for one in prefixes) else None
+
     @property
     def hides_unreadable(self) -> bool:
         """Whether a file that may not be read is treated as if it did not exist."""

@@ -1,9 +1,9 @@
-"""Sorts and searches a folder of any size in bounded memory.
+"""Sorts and searches a folder of any size in bounded memory, without the file index.
 
-The store lists keys only in byte order, so any other order requires reading the whole folder. One
-call reads a bounded stretch of it and returns the first entries of that stretch in the wanted
-order. The caller requests one stretch after the other and merges them. The node keeps no state in
-between, and the work ends when the user leaves the page.
+One call reads a bounded stretch of the folder and returns the first entries of that stretch in the
+wanted order. The caller requests one stretch after the other and merges them. The node keeps no
+state in between, and the work ends when the user leaves the page. indexed.py returns the same
+results in fewer stretches, usually in one.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.objects import Thumbnail
+from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.ports import Clock
-from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.listing.listable import END, Listable
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
 from garage_lite.core.store.listing.service import Listing
@@ -53,9 +53,14 @@ class View:
 class Stretch(NamedTuple):
     entries: list[Ranked]
     found: int
-    """The number of entries after `View.after`, including those beyond ENTRIES_MAX."""
+    """The number of entries after `View.after`, including those beyond `limit`."""
     read: int
-    next: ListMarker | None
+    next: ListMarker | bytes | None
+    """The position of a scan, or one in the file index."""
+    limit: int = ENTRIES_MAX
+    """How many entries the caller may keep when it merges this stretch with others."""
+    has_restarted: bool = False
+    """Whether the caller must discard the earlier stretches, because the index is gone."""
 
 
 async def shown_page(
@@ -106,7 +111,7 @@ async def read_stretch(
                 await asyncio.sleep(0)
         _keep_first(best)
         if page.next is None or read >= READ_KEYS_MAX or clock.monotonic_us() >= until_us:
-            return Stretch(best, found, read, page.next)
+            return Stretch(best, found, read, page.next, ENTRIES_MAX)
         start = page.next
 
 
@@ -176,12 +181,12 @@ def _ranked(view: View, page: ListPage) -> Iterator[Ranked]:
     for entry in page.entries:
         path = entry.key[skip:]
         if view.search:
-            yield from (_entry(view, match, entry) for match in view.search.matches(path))
+            yield from (ranked_entry(view, match, entry) for match in view.search.matches(path))
         elif path:  # The folder's own marker is not listed.
-            yield _entry(view, path, entry)
+            yield ranked_entry(view, path, entry)
 
 
-def _entry(view: View, path: bytes, entry: ListEntry) -> Ranked:
+def ranked_entry(view: View, path: bytes, entry: ListEntry) -> Ranked:
     if path.endswith(b"/"):
         return Ranked(view.order.of_folder(path), view.folder + path)
     rank = view.order.of_file(path, entry.size, entry.mtime_ms)

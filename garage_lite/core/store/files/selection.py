@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.model.ordering import Search
 
 
 class Item(NamedTuple):

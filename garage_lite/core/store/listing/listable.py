@@ -32,6 +32,12 @@ class Listable:
         """Return whether anything below the prefix may be listed."""
         return bool(self._starts)
 
+    @property
+    def outermost(self) -> list[bytes]:
+        """Sorted, disjoint prefixes below which all shown keys are."""
+        starts = self._starts
+        return [a for a in starts if not any(a != b and a.startswith(b) for b in starts)]
+
     def first_from(self, key: bytes) -> bytes:
         """Return `key` if it may be shown, or else a greater key before which none may, or END.
         `key` must begin with the prefix."""

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Final, Protocol
 
+from garage_lite.core.cluster.table.index_queries import IndexQueries
 from garage_lite.core.cluster.table.scan import ReadFolded
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.ids import BucketId
@@ -73,8 +74,10 @@ class _Builder(Protocol):
 class Listing:
     """Lists the objects of a bucket. The caller must check that the bucket exists."""
 
-    def __init__(self, rows: ListingSource) -> None:
+    def __init__(self, rows: ListingSource, index: IndexQueries | None = None) -> None:
         self._rows = rows
+        self.index = index
+        """For the file service, which scans without it."""
 
     @retries_slow_reads
     async def objects(

@@ -1,4 +1,4 @@
-"""Finds the keys whose delete marker hides a version. There is no index of them, so a search reads
+"""Finds the keys whose delete marker hides a version. It does not use the file index, and reads
 every version below its prefix, one bounded page at a time."""
 
 from __future__ import annotations

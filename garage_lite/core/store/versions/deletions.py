@@ -19,11 +19,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from enum import StrEnum
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.model.objects import DELETED_BY_JOB, MOVED
 from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.table.file_index import cause_of
 
 PAUSE_MS_MAX: Final = 5 * 60_000
 """Long enough for a client's retries, and for the clocks of two nodes to differ."""
@@ -51,11 +52,8 @@ class Deletion(NamedTuple):
 
     @classmethod
     def of_marker(cls, marker: VersionEntry) -> Deletion:
-        if marker.attributes.get(MOVED):
-            return cls(Cause.MOVE, marker.mtime_ms, marker.mtime_ms)
-        if (job_ms := marker.attributes.get(DELETED_BY_JOB)) is not None:
-            return cls(Cause.JOB, job_ms, job_ms)
-        return cls(Cause.OTHER, marker.mtime_ms, marker.mtime_ms)
+        cause, time_ms = cause_of(marker.attributes, marker.mtime_ms)
+        return cls(Cause(cause), time_ms, time_ms)
 
     @classmethod
     def parse(cls, text: object) -> Deletion:
@@ -90,18 +88,18 @@ def joined(rows: Iterable[Row]) -> list[Row]:
     join the parts of a folder that took several requests (versions/rows.js).
     """
     result: list[Row] = []
-    for row in sorted(rows):
-        cause, first_ms, last_ms = row.deletion
-        before = result[-1] if result and result[-1].deletion.cause is cause else None
-        if before is None or first_ms - before.deletion.last_ms > cause.pause_ms_max:
-            result.append(row)
-            continue
-        result[-1] = Row(
-            Deletion(cause, before.deletion.first_ms, max(before.deletion.last_ms, last_ms)),
-            _common_folder(before.path, row.path),
-            before.files + row.files,
-            before.size + row.size,
-        )
+    for cause, same in groupby(sorted(rows), lambda row: row[0][0]):
+        pause_ms = cause.pause_ms_max
+        ((_, start_ms, end_ms), path, files, size), *later = same
+        for (_, first_ms, last_ms), other, more_files, more_bytes in later:
+            if first_ms - end_ms > pause_ms:
+                result.append(Row(Deletion(cause, start_ms, end_ms), path, files, size))
+                start_ms, end_ms, path, files, size = first_ms, last_ms, other, 0, 0
+            elif path[-1:] != b"/" or not other.startswith(path):
+                path = _common_folder(path, other)
+            end_ms = last_ms if last_ms > end_ms else end_ms
+            files, size = files + more_files, size + more_bytes
+        result.append(Row(Deletion(cause, start_ms, end_ms), path, files, size))
     return result
 
 

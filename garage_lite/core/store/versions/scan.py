@@ -3,36 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections import Counter
 from typing import Final
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
+from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.table.file_index import Usage
 
 PAGE_VERSIONS: Final = 500
 PAGES_MAX: Final = 10
 """Maximum pages that one call reads. Each costs a round trip in a cluster."""
 START: Final = VersionListMarker(b"", None)
-
-
-@dataclass(slots=True)
-class VersionUsage:
-    current_objects: int = 0
-    old_versions: int = 0
-    old_bytes: int = 0
-    delete_markers: int = 0
-
-    def add(self, entries: Iterable[VersionEntry]) -> None:
-        for entry in entries:
-            if entry.is_marker:
-                self.delete_markers += 1
-            elif entry.is_latest:
-                self.current_objects += 1
-            else:
-                self.old_versions += 1
-                self.old_bytes += entry.size
 
 
 async def page_after(
@@ -56,14 +38,32 @@ async def page_after(
 
 
 async def measure(
-    listing: Listing, bucket: BucketId, start: VersionListMarker
-) -> tuple[VersionUsage, VersionListMarker | None]:
-    """Count the next versions. Return their totals, and where to continue unless that was all."""
-    usage = VersionUsage()
+    listing: Listing, bucket: BucketId, start: VersionListMarker, is_deleted: bool
+) -> tuple[Usage, VersionListMarker | None, bool]:
+    """Count the next versions. Return their totals, and where to continue unless that was all.
+
+    `is_deleted` says that only delete markers of the key at that position have been seen.
+    """
+    total = Usage()
     for _ in range(PAGES_MAX):
         page = await page_after(listing, bucket, start)
-        usage.add(page.entries)
+        counts: Counter[str] = Counter()
+        for entry in page.entries:
+            is_folder = entry.key.endswith(b"/")
+            if entry.is_marker:
+                counts["delete_markers"] += 1
+            elif entry.is_latest:
+                counts["objects"] += 1
+                counts["folder_markers"] += is_folder
+                counts["current_bytes"] += entry.size
+            else:
+                counts["old_versions"] += 1
+                counts["old_bytes"] += entry.size
+                counts["deleted_files"] += is_deleted and not is_folder
+                counts["deleted_bytes"] += entry.size if is_deleted else 0
+            is_deleted = entry.is_marker and (entry.is_latest or is_deleted)
+        total = total.plus(Usage(**counts))
         if page.next is None:
-            return usage, None
+            break
         start = page.next
-    return usage, start
+    return total, page.next, is_deleted

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
+from garage_lite.core.store.files.indexed import indexed_usage
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
@@ -62,14 +63,22 @@ async def get_usage(
     context: AdminContext, request: GetBucketVersionUsageParameters
 ) -> BucketVersionUsage:
     bucket = existing_bucket(context, request["bucketId"])
-    start, _ = parse_cursor(request.get("after"))
-    usage, marker = await measure(Listing(context.storage.tables), bucket.id, start)
+    start, state = parse_cursor(request.get("after"), "d?")
+    listing = Listing(context.storage.tables, context.file_index)
+    is_first = not request.get("after")
+    found = await indexed_usage(listing, bucket.id, [b""], build=False) if is_first else None
+    if found is not None and found[1]:
+        usage, marker, is_deleted = found[0], None, False
+    else:
+        usage, marker, is_deleted = await measure(listing, bucket.id, start, bool(state))
     return {
-        "currentObjects": usage.current_objects,
+        "currentObjects": usage.objects,
         "oldVersions": usage.old_versions,
         "oldBytes": usage.old_bytes,
         "deleteMarkers": usage.delete_markers,
-        "next": None if marker is None else format_cursor(marker),
+        "deletedFiles": usage.deleted_files,
+        "deletedBytes": usage.deleted_bytes,
+        "next": None if marker is None else format_cursor(marker, "d" if is_deleted else ""),
     }
 
 

@@ -41,6 +41,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import AdminOperation
 
 if TYPE_CHECKING:
+    from garage_lite.core.cluster.table.index_queries import IndexQueries
     from garage_lite.core.store.accounts import Accounts
     from garage_lite.core.workers.folders.service import FolderJobs
     from garage_lite.web.admin.api.updates import SystemUpdateStatus
@@ -266,6 +267,7 @@ class AdminContext:
     I/O."""
     last_results: LastResults = field(default_factory=LastResults)
     key_uses: KeyUses = field(default_factory=KeyUses)
+    file_index: IndexQueries | None = None
 
     @property
     def settings(self) -> SharedSettings:

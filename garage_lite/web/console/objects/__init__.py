@@ -6,7 +6,7 @@ and format, and leave the work and all access decisions to core/store/files/.
     browse           listing folders and deleting objects
     thumbnails       storing and sending thumbnails
     recycle_bin      the deleted files and folders
-    sorted_listing   sorting and searching a whole folder
+    sorted_listing   sorting, searching and measuring a whole folder
     search_all       searching many buckets at once
     jobs             moving, copying, deleting and restoring folders and selections
     move             the earlier routes for moving and copying, which start such a job

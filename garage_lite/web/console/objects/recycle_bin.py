@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
-from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import AccessDenied, NoSuchBucket, Unavailable
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.search import READ_US_MAX
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id

@@ -1,14 +1,16 @@
-"""Lists a sorted or searched folder, one stretch at a time. The browser merges the stretches."""
+"""Sorts, searches and measures a folder, one stretch at a time. The browser merges them."""
 
 from __future__ import annotations
 
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.model.ordering import SORTS, Order, Search
 from garage_lite.core.store.files.listing import START
-from garage_lite.core.store.files.ordering import SORTS, Order, Search
-from garage_lite.core.store.files.search import ENTRIES_MAX, Ranked, View
+from garage_lite.core.store.files.search import Ranked, View
+from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     folder_from,
@@ -19,13 +21,16 @@ from garage_lite.web.console.objects.thumbnails import thumbnail_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token
 
+_IN_INDEX: Final = "."
+"""Begins the token of a position in the file index."""
+
 
 async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
     """Return the first entries of one stretch of `folder`.
 
     `sort` is one of SORTS, `descending` reverses it, and `search` filters by name. `from` is the
     `next` token of the previous stretch. `afterRank` and `afterName` (relative to the folder) skip
-    the entries up to that one.
+    the entries up to that one. `asIs` keeps a bucket without a file index from getting one.
     """
     files, query = await requested_files(ctx), ctx.request.query
     folder = folder_from(query.get("folder", ""))
@@ -39,16 +44,52 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
         )
     except ValueError as error:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
-    start = decode_token(query["from"]) if query.get("from") else START
     view = View(folder, order, Search(query.get("search", "")), after)
-    stretch = await files.search(view, start)
+    stretch = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
     return as_json(
         {
             "entries": [_as_json(entry) for entry in stretch.entries],
-            "limit": ENTRIES_MAX,
+            "limit": stretch.limit,
             "found": stretch.found,
             "read": stretch.read,
-            "next": encode_token(stretch.next) if stretch.next else None,
+            "next": _token(stretch.next),
+            "restarted": stretch.has_restarted,
+        }
+    )
+
+
+def _token(position: ListMarker | bytes | None) -> str | None:
+    if isinstance(position, bytes):
+        return _IN_INDEX + urlsafe_b64encode(position).decode()
+    return position and encode_token(position)
+
+
+def _position(token: str | None) -> ListMarker | bytes:
+    if not token or not token.startswith(_IN_INDEX):
+        return decode_token(token) if token else START
+    try:
+        return urlsafe_b64decode(token.removeprefix(_IN_INDEX))
+    except ValueError as error:
+        raise bad_request("`from` must be the `next` of the previous response") from error
+
+
+async def get_size(ctx: RequestContext) -> web.StreamResponse:
+    """Return the number and size of the files below `folder`.
+
+    Unless the response `isWhole`, it has a part, and `from` is the `next` of the previous one.
+    """
+    files, query = await requested_files(ctx), ctx.request.query
+    start = decode_token(query["from"]) if query.get("from") else START
+    found = await files.measure(folder_from(query.get("folder", "")), start)
+    return as_json(
+        {
+            "files": found.files,
+            "size": found.size,
+            "deletedBytes": found.usage and found.usage.deleted_bytes,
+            "oldBytes": found.usage and found.usage.old_bytes,
+            "isWhole": found.is_whole,
+            "isExact": found.is_exact,
+            "next": _token(found.next),
         }
     )
 
@@ -66,4 +107,5 @@ def _as_json(entry: Ranked) -> dict[str, Any]:
 
 ROUTES: Final = (
     Route("GET", "/api/objects/{bucket}/sorted", object_handler(list_sorted), AccessLevel.MEMBER),
+    Route("GET", "/api/objects/{bucket}/size", object_handler(get_size), AccessLevel.MEMBER),
 )

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.objects import MOVED
-from garage_lite.core.store.files.ordering import Search
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.versions.deletions import Cause

@@ -7,17 +7,18 @@ import pytest
 
 from garage_lite.core.crdt import Lww
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files import bin as bin_module
 from garage_lite.core.store.files.bin import BinSelection, BinView
 from garage_lite.core.store.files.listing import START
-from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.search import shown_page
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.versions import scan
 from garage_lite.core.store.versions.deleted import FIRST, deleted_page
-from garage_lite.core.store.versions.deletions import Cause, joined
+from garage_lite.core.store.versions.deletions import Cause
+from tests.core.store.files.answers import bin_rows
 from tests.core.store.files.support import files_of
 from tests.core.store.world import World
 
@@ -50,19 +51,7 @@ async def delete(w, names, after_s=1, **options):
 
 
 async def rows(w, folder=b"", search="", within=None):
-    """Merge the stretches as the browser does."""
-    view, start, ranked, parts = BinView(folder, Search(search), within), FIRST, [], {}
-    while start is not None:
-        stretch = await files_of(w).bin(view, b"", start)
-        ranked += stretch.rows
-        for part in stretch.parts:
-            parts.setdefault(part.name, []).append(part)
-        start = stretch.next
-    for name, each in parts.items():
-        for row in joined(part.row for part in each):
-            rank = min(part.rank for part in each if row.deletion.includes(part.row.deletion))
-            ranked.append((rank, name, row))
-    return [row for _, _, row in sorted(ranked)]
+    return await bin_rows(files_of(w), BinView(folder, Search(search), within))
 
 
 def summary(found):

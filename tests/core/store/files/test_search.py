@@ -2,8 +2,8 @@
 
 import pytest
 
+from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.store.files import search
-from garage_lite.core.store.files.ordering import Order, Search
 from garage_lite.core.store.files.search import View, read_stretch
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import ListMarker

@@ -10,8 +10,8 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.model.object_lock.retention import VersionLock, with_initial_lock
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.model.tags import from_attributes, initial_attributes
-from garage_lite.core.store.files.ordering import Search
 from garage_lite.core.store.files.selection import Item, Selection
 from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.listing.service import Listing

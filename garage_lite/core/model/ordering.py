@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 SORTS: Final = ("name", "size", "modified")
@@ -17,7 +17,7 @@ _NAME_BYTES_MAX: Final = 255
 """Names that agree for this long are in key order. This bounds the size of a rank."""
 _NUMBER: Final = re.compile(rb"0*([0-9]{1,200})")
 _ACCENTS: Final = re.compile("[\u0300-\u036f]")
-_INVERTED: Final = bytes(range(255, -1, -1))
+INVERTED: Final = bytes(range(255, -1, -1))
 
 
 def folded(name: bytes) -> bytes:
@@ -42,14 +42,14 @@ class Order(NamedTuple):
     def of_folder(self, name: bytes) -> bytes:
         rank = _natural(name.removesuffix(b"/"))
         reverse = self.descending and self.sort == "name"
-        return b"\0" + (rank.translate(_INVERTED) if reverse else rank)
+        return b"\0" + (rank.translate(INVERTED) if reverse else rank)
 
     def of_file(self, name: bytes, size: int, mtime_ms: int) -> bytes:
         rank = _natural(name)
         if self.sort != "name":
             # The offset keeps times before 1970 positive.
             rank = ((size if self.sort == "size" else mtime_ms) + (1 << 63)).to_bytes(8) + rank
-        return b"\1" + (rank.translate(_INVERTED) if self.descending else rank)
+        return b"\1" + (rank.translate(INVERTED) if self.descending else rank)
 
 
 def _natural(name: bytes) -> bytes:
@@ -61,7 +61,8 @@ class Search:
     """Finds the names that contain every word of a query, ignoring case and accents."""
 
     def __init__(self, query: str) -> None:
-        self._words = folded(query.encode("utf-8", "replace")).split()
+        self.query = query.encode("utf-8", "replace").decode()
+        self._words = folded(self.query.encode()).split()
         self._in_paths = any(b"/" in word for word in self._words)
         self._folder = b""
 
@@ -91,6 +92,19 @@ class Search:
             self._folder = folder
         if name and (self._in_paths or self.is_in(name)):
             yield path
+
+    def matches_file(self, path: bytes) -> bool:
+        """Return whether `matches` yields a file's path itself."""
+        name = path[path.rfind(b"/") + 1 :]
+        return bool(name) and self.is_in(path if self._in_paths else name)
+
+    def candidates(self, names: Sequence[bytes]) -> Sequence[int]:
+        """Return the indexes of the file names that may match. One test rules out most lists."""
+        if self._in_paths:
+            return range(len(names))
+        if not self.is_in(b"/".join(names)):
+            return ()
+        return [at for at, name in enumerate(names) if self.is_in(name)]
 
     def is_in(self, name: bytes) -> bool:
         text = folded(name)

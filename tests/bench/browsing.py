@@ -1,0 +1,120 @@
+"""Measure what the file browser's first screens cost a node, with and without its file index.
+
+    python -m tests.bench.browsing DIRECTORY
+
+`DIRECTORY` is a node that `tests.bench.household` has generated, and the benchmark runs on a copy
+of it. Figures are CPU time of the node. A release without the index skips what it does not have.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.bench.household import BUCKET, FLAT_FOLDER, Console, Household, files, running_copy
+
+REPEATS = 3
+PUTS, CLIENTS, ROUNDS = 2400, 16, 3
+
+
+def stretches(console: Console, path: str, **query: object) -> list[dict]:
+    """Request what the page does, and return the responses."""
+    found = [console.get(path, **query)]
+    while found[-1]["next"]:
+        found.append(console.get(path, **query, **{"from": found[-1]["next"]}))
+    return found
+
+
+def cpu_of(node: Household, work: Callable[[], object], repeats: int = REPEATS) -> float:
+    before = node.cpu_seconds()
+    for _ in range(repeats):
+        work()
+    return (node.cpu_seconds() - before) / repeats
+
+
+def wait_until_idle(node: Household) -> None:
+    while cpu_of(node, lambda: time.sleep(1), 1) > 0.03:
+        pass
+
+
+def sstable_bytes(node: Household) -> int:
+    return sum(each.stat().st_size for each in node.directory.rglob("segment-*"))
+
+
+def screens(node: Household, console: Console, has_index: bool) -> None:
+    base, repeats = f"/api/objects/{node.bucket_id}", REPEATS if has_index else 1
+
+    def show(name: str, route: str, **query: object) -> None:
+        found: list[dict] = []
+        cpu = cpu_of(node, lambda: found.extend(stretches(console, base + route, **query)), repeats)
+        read = sum(each["read"] for each in found) // repeats
+        each = cpu / node.count * 1e6
+        print(f"{name:<34}{cpu:7.3f} CPU-s {each:6.2f} µs a file {read:8} rows read", flush=True)
+
+    def top_folder() -> None:
+        for entry in stretches(console, f"{base}/sorted", folder="")[0]["entries"]:
+            assert stretches(console, f"{base}/size", folder=entry["key"])[0]["isWhole"]
+
+    show("bin", "/bin", folder="")
+    for sort, descending in itertools.product(("name", "size", "modified"), ("", "1")):
+        name = f"flat folder by {sort}{', reversed' if descending else ''}"
+        show(name, "/sorted", folder=FLAT_FOLDER, sort=sort, descending=descending)
+    last = max(each.key for each in files(node.count) if not each.is_deleted)
+    show("search for the last name", "/sorted", folder="", search=last.rpartition("/")[2])
+    show("search for a common word", "/sorted", folder="", search="jpg")
+    if has_index:
+        print(f"{'top folder with sizes':<34}{cpu_of(node, top_folder):7.3f} CPU-s", flush=True)
+
+
+def small_puts(node: Household, console: Console) -> None:
+    """Alternate between two new versioned buckets, of which a person has opened one."""
+    spent = {"unopened": 0.0, "opened": 0.0}
+    rights = {"read": True, "write": True, "owner": True}
+    for name in spent:
+        bucket = node.asked("CreateBucket", {"globalAlias": name})["id"]
+        node.asked("SetBucketVersioning", {"bucketId": bucket, "enabled": True})
+        allowed = {"bucketId": bucket, "accessKeyId": node.key.access_key, "permissions": rights}
+        node.asked("AllowBucketKey", allowed)
+    console.get(f"/api/objects/{bucket}/sorted", folder="")
+    names = [each.key for each in itertools.islice(files(node.count), PUTS * ROUNDS)]
+
+    def upload(bucket: str, keys: list[str]) -> None:
+        with node.s3() as s3:
+            for key in keys:
+                assert s3.call("PUT", bucket, key, body=bytes(1000)).status == 200
+
+    for start, name in itertools.product(range(0, len(names), PUTS), spent):
+        shares = [names[start + n : start + PUTS : CLIENTS] for n in range(CLIENTS)]
+        with ThreadPoolExecutor(CLIENTS) as pool:
+            before = node.cpu_seconds()
+            list(pool.map(upload, [name] * CLIENTS, shares))
+            spent[name] += node.cpu_seconds() - before
+    for name, cpu in spent.items():
+        print(f"PUT of 1 KB, {name + ' bucket':<21}{cpu / len(names) * 1e6:7.0f} µs", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
+    parser.add_argument("directory", type=Path)
+    parser.add_argument("--first-port", type=int)
+    parser.add_argument("--without-index", action="store_true", help="for an earlier release")
+    options = parser.parse_args()
+    with running_copy(options.directory, options.first_port) as node:
+        console, has_index = node.console(), not options.without_index
+        wait_until_idle(node)
+        if has_index:
+            size, before = sstable_bytes(node), node.cpu_seconds()
+            console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
+            wait_until_idle(node)
+            grown = (sstable_bytes(node) - size) / 1e6
+            print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")
+        screens(node, console, has_index)
+        small_puts(node, console)
+
+
+if __name__ == "__main__":
+    main()
