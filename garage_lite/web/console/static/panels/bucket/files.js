@@ -74,7 +74,7 @@ export function Tab({ bucket, query, reload }) {
   const shared = { bucket, at, entries, selection, open };
   const View = view === "grid" ? Grid : List;
   const isCovered = Boolean(dialog.name);
-  const isEmpty = entries?.length === 0 && !folder.reading && !folder.stopped;
+  const isEmpty = entries?.length === 0 && !folder.reading;
   useExistingFolder(
     bucket.id,
     at,

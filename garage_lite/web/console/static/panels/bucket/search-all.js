@@ -77,13 +77,12 @@ function Results({ buckets, search }) {
     }`;
 }
 
-/** Calls `ended(isEmpty)` when the search of the bucket has finished, stopped or failed. */
+/** Calls `ended(isEmpty)` when the search of the bucket has finished or failed. */
 function LargeBucket({ bucket, search, ended }) {
-  const found = useFolder(bucket.id, "", { search, delayMs: 0 });
+  const found = useFolder(bucket.id, "", { search, delayMs: 0, asIs: 1 });
   const hasEnded = found.reading === false;
   // A member may have lost the right to list the bucket.
-  const isEmpty =
-    hasEnded && (found.error ? found.error.status === 403 : !found.total && !found.stopped);
+  const isEmpty = hasEnded && (found.error ? found.error.status === 403 : !found.total);
   useEffect(() => {
     if (hasEnded) ended(isEmpty);
   }, [hasEnded, isEmpty]);

@@ -1,40 +1,38 @@
-// The number and size of a bucket's files. The node's counter includes old versions, so those are
-// counted here and shown separately.
+// The number and size of a bucket's files. The node's counter includes the bin and old versions, so
+// those are asked for and shown separately.
 import { read } from "../../api.js";
 import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
+import { besidesFiles } from "./browser/folder-size.js";
 
-const [VERSIONS_MAX, VERSIONS_PER_REQUEST] = [20_000, 5000];
 /** A bucket that keeps changing, as during an upload, is not counted. */
 const QUIET_MS = 700;
-
-/** Return the size of the old versions, or null if they are too many or the bucket has changed. */
-async function oldBytesOf(bucket, signal) {
-  let [old, files, after] = [0, 0, null];
-  for (let versions = 0; versions < VERSIONS_MAX; versions += VERSIONS_PER_REQUEST) {
-    const part = await read("GetBucketVersionUsage", { bucketId: bucket.id, after }, { signal });
-    [old, files, after] = [old + part.oldBytes, files + part.currentObjects, part.next];
-    if (!after) return files === bucket.objects && old <= bucket.bytes ? old : null;
-  }
-  return null;
-}
+/** One response covers a large bucket only once it has its file index, which takes a while. */
+const [AGAIN_MS, TRIES_MAX] = [5000, 60];
 
 export function Size({ bucket }) {
   const [counted, setCounted] = useState({});
   const state = [bucket.id, bucket.versioning, bucket.objects, bucket.bytes].join();
   const mayHaveOld = bucket.versioning && bucket.bytes > 0;
   useEffect(() => {
-    if (!mayHaveOld || bucket.objects > VERSIONS_MAX) return undefined;
+    if (!mayHaveOld) return undefined;
     const controller = new AbortController();
-    // If the count fails, the total stays, and its text says what it includes.
-    const count = async () => setCounted({ state, old: await oldBytesOf(bucket, controller.signal).catch(() => null) });
-    const timer = setTimeout(count, QUIET_MS);
+    const { signal } = controller;
+    const count = async (left) => {
+      // If the count fails, the total stays, and its text says what it includes.
+      const usage = await read("GetBucketVersionUsage", { bucketId: bucket.id }, { signal }).catch(() => null);
+      if (!usage || signal.aborted) return;
+      if (usage.next) timer = left && setTimeout(count, AGAIN_MS, left - 1);
+      else if (usage.currentObjects === bucket.objects && usage.oldBytes <= bucket.bytes)
+        setCounted({ state, usage });
+    };
+    let timer = setTimeout(count, QUIET_MS, TRIES_MAX);
     return () => {
       clearTimeout(timer);
       controller.abort();
     };
   }, [state]);
-  const old = !mayHaveOld ? 0 : counted.state === state ? counted.old : null;
-  return html`<p class="soft">${t(old === null ? "versions.holds" : "bucket.holds", { n: bucket.objects, size: bytes(bucket.bytes - (old ?? 0)) })}
-    ${old > 0 && ` ${t("versions.plus_old", { size: bytes(old) })}`}</p>`;
+  const usage = !mayHaveOld ? { oldBytes: 0 } : counted.state === state ? counted.usage : null;
+  return html`<p class="soft">${t(usage ? "bucket.holds" : "versions.holds", { n: bucket.objects, size: bytes(bucket.bytes - (usage?.oldBytes ?? 0)) })}
+    ${usage?.oldBytes > 0 && ` ${besidesFiles(usage)}`}</p>`;
 }

@@ -1,35 +1,34 @@
-// The size of a folder and the number of its files. The node keeps no such counters, so the browser
-// lists the folders that are in view, one at a time and up to a limit.
+// The size of a folder and the number of its files. The folders in view are asked for one at a time.
 import { errorText, request } from "../../../api.js";
 import { bytes, t } from "../../../texts.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
-import { isFolder } from "./folder.js";
 
-/** Each request lists up to 200 entries of one folder. */
-const REQUESTS_MAX = 20;
 let lastCount = Promise.resolve();
 
-/** Return {files, size, isPartial} for a folder and its subfolders. */
+/** Until a bucket has its file index, the node counts a part with each request. */
 async function measure(bucket, folder, signal) {
-  const total = { files: 0, size: 0 };
-  const unread = [{ prefix: folder }];
-  for (let count = 0; count < REQUESTS_MAX && unread.length; count += 1) {
-    const query = unread.pop();
-    const page = await request(`/api/objects/${bucket}`, { query, signal });
-    for (const { key, size } of page.objects) {
-      total.files += isFolder(key) ? 0 : 1;
-      total.size += size;
-    }
-    if (page.next) unread.push({ ...query, after: page.next });
-    unread.push(...page.folders.map((prefix) => ({ prefix })));
-  }
-  return { ...total, isPartial: unread.length > 0 };
+  let total = { files: 0, size: 0 };
+  do {
+    const query = { folder, from: total.next ?? undefined };
+    const part = await request(`/api/objects/${bucket}/size`, { query, signal });
+    const [files, size] = [total.files + part.files, total.size + part.size];
+    total = part.isWhole ? part : { ...part, files, size };
+  } while (total.next);
+  return total;
+}
+
+/** Describe what the bin and old versions take, or return "" if that is nothing or unknown. */
+export function besidesFiles({ oldBytes, deletedBytes = 0 }) {
+  const sizes = { bin: bytes(deletedBytes ?? 0), size: bytes((oldBytes ?? 0) - deletedBytes) };
+  if (!deletedBytes) return oldBytes ? t("versions.plus_old", sizes) : "";
+  return t(oldBytes > deletedBytes ? "versions.plus_bin_and_old" : "versions.plus_bin", sizes);
 }
 
 /** Each listing has new `entry` objects, so a folder is counted again after a change. */
 export function FolderSize({ bucket, entry }) {
   const element = useRef(null);
-  const [{ files, size, isPartial, error }, setTotal] = useState({});
+  const [known, setTotal] = useState({});
+  const { files, size, oldBytes, isExact, error } = known;
   useEffect(() => {
     let controller;
     const count = async (signal) => {
@@ -52,9 +51,10 @@ export function FolderSize({ bucket, entry }) {
       controller?.abort();
     };
   }, [entry]);
-  const line = (text) => (isPartial ? `≥ ${text}` : text);
+  const line = (text) => (isExact ? text : `≈ ${text}`);
   const isKnown = files !== undefined;
-  return html`<div ref=${element} class="folder-size" title=${error ? errorText(error) : isPartial ? t("browser.partly_counted") : ""}>
+  return html`<div ref=${element} class="folder-size" title=${error ? errorText(error) : besidesFiles(known)}>
     <span>${isKnown ? line(bytes(size)) : error ? "?" : "…"}</span>
-    <span class="soft">${isKnown ? line(t("browser.file_count", { n: files })) : "\u00a0"}</span></div>`;
+    <span class="soft">${isKnown ? line(t("browser.file_count", { n: files })) : "\u00a0"}</span>
+    ${oldBytes > 0 && html`<span class="soft">${t("browser.plus_kept", { size: bytes(oldBytes) })}</span>`}</div>`;
 }

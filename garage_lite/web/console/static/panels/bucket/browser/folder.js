@@ -1,11 +1,9 @@
-// Loads a folder in the wanted order. The node reads it one stretch at a time and returns the first
-// entries of each, which are merged here by their rank. Neither side holds the whole folder.
+// Loads a folder in the wanted order. The node returns the first entries of one stretch at a time,
+// which are merged here by their rank. With its file index, one stretch is usually the whole folder.
 import { request } from "../../../api.js";
 import { useEffect, useRef, useState } from "../../../view.js";
 
 const PAGE = 200;
-/** A search stops after this many files, until the user asks to go on. */
-const SEARCH_KEYS = 200_000;
 export const TYPING_MS = 250;
 
 export const isFolder = (key) => key.endsWith("/");
@@ -19,63 +17,66 @@ const byRank = (a, b) => (a.rank < b.rank ? -1 : a.rank > b.rank ? 1 : 0);
 
 /**
  * Read the folder once for the entries that follow `earlier`. `report` gets each partial result.
- * A result is {entries, total, read, stopped}, where `total` also counts entries that were not kept.
+ * A result is {entries, total, read}, where `total` also counts entries that were not kept.
  */
-async function readOnce({ path, query, join }, earlier, keysMax, signal, report) {
+async function readOnce({ path, query, join }, earlier, signal, report) {
   const last = earlier.at(-1);
   const after = last && { afterRank: last.rank };
   if (last && !join) after.afterName = last.key.slice(query.folder.length);
   const result = { read: 0 };
-  let [best, parts, found] = [[], [], 0];
+  let [best, parts, found, limit] = [[], [], 0, Infinity];
   let from;
   do {
     const stretch = await request(path, { query: { ...query, ...after, from }, signal });
+    if (stretch.restarted) [best, found, limit, result.read] = [[], 0, Infinity, 0];
+    limit = Math.min(limit, stretch.limit);
     // A search can find a folder again after a subfolder that it skipped.
     const known = new Set(best.map(({ key }) => key));
     const fresh = stretch.entries.filter(({ key }) => !known.has(key));
-    best = [...best, ...fresh].sort(byRank).slice(0, stretch.limit); // stable: ties stay in key order
+    best = [...best, ...fresh].sort(byRank).slice(0, limit); // stable: ties stay in key order
     parts = join?.(parts, stretch) ?? [];
     const joined = parts.filter(({ rank }) => !last || rank > last.rank);
     found += stretch.found - (stretch.entries.length - fresh.length);
-    result.entries = [...earlier, ...[...best, ...joined].sort(byRank).slice(0, stretch.limit)];
+    result.entries = [...earlier, ...[...best, ...joined].sort(byRank).slice(0, limit)];
     result.total = earlier.length + found + joined.length;
     result.read += stretch.read;
     from = stretch.next;
-    result.stopped = Boolean(from) && result.read >= keysMax;
     if (from) report({ ...result });
-  } while (from && !result.stopped);
+  } while (from);
   return result;
 }
 
-/** List a folder, or search it and its subfolders. Returns what `useRanked` does. */
+/**
+ * List a folder, or search it and its subfolders. Returns what `useRanked` does. With `asIs`, a
+ * bucket that nobody has opened gets no file index.
+ */
 export function useFolder(
   bucket,
   folder,
-  { search = "", sort = "name", descending = false, delayMs = TYPING_MS } = {},
+  { search = "", sort = "name", descending = false, delayMs = TYPING_MS, asIs } = {},
 ) {
   const query = {
     folder,
     sort,
     search: search || undefined,
     descending: descending ? 1 : undefined,
+    asIs,
   };
-  const limits = search ? { keysMax: SEARCH_KEYS, delayMs } : {};
-  return useRanked({ path: `/api/objects/${bucket}/sorted`, query, ...limits });
+  return useRanked({ path: `/api/objects/${bucket}/sorted`, query, delayMs: search ? delayMs : 0 });
 }
 
 /**
- * Load the entries of `source`: {path, query, keysMax, delayMs, join}. If an entry can span several
+ * Load the entries of `source`: {path, query, delayMs, join}. If an entry can span several
  * stretches, `join(parts, stretch)` returns all such entries so far.
  *
- * Returns {entries, total, read, reading, stopped, error, hasMore, more, searchFurther, reload}.
+ * Returns {entries, total, read, reading, error, hasMore, more, reload}.
  * While `reading` is set, the entries are only the first of those that were read so far.
  */
 export function useRanked(source) {
   const view = JSON.stringify(source);
   const [state, setState] = useState({});
   const running = useRef(null);
-  const now =
-    state.view === view ? state : { view, shown: PAGE, keysMax: source.keysMax ?? Infinity };
+  const now = state.view === view ? state : { view, shown: PAGE };
   const latest = useRef(now);
   latest.current = now;
 
@@ -90,7 +91,7 @@ export function useRanked(source) {
     setState({ ...start, read: 0 });
     try {
       let result = { entries: earlier };
-      do result = await readOnce(source, result.entries, start.keysMax, signal, report);
+      do result = await readOnce(source, result.entries, signal, report);
       while (result.entries.length < Math.min(start.shown, result.total));
       update({ ...result, reading: false });
     } catch (error) {
@@ -119,7 +120,6 @@ export function useRanked(source) {
     entries: now.entries?.slice(0, now.shown),
     hasMore: !now.reading && now.total > now.shown,
     more,
-    searchFurther: () => load([], { keysMax: now.keysMax * 4 }),
     reload: () => loadLatest.current([]),
   };
 }

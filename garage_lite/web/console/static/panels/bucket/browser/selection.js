@@ -19,15 +19,11 @@ function rangeOf(entries, ...ends) {
 }
 
 /**
- * Keep the selection of a list: {entries, total, reading, stopped}, as `useFolder` returns it.
+ * Keep the selection of a list: {entries, total, reading}, as `useFolder` returns it.
  * `scope` says what is listed, such as {folder, search}. A new scope starts with nothing selected.
  * `isNested` says that an entry can be inside another.
  */
-export function useSelection(
-  { entries = [], total = 0, reading, stopped },
-  scope,
-  isNested = false,
-) {
+export function useSelection({ entries = [], total = 0, reading }, scope, isNested = false) {
   const id = JSON.stringify(scope);
   const [stored, store] = useState({ ...NOTHING, id });
   const state = stored.id === id ? stored : { ...NOTHING, id };
@@ -67,7 +63,7 @@ export function useSelection(
     hasLoaded: loaded.length > 0 && loaded.every(has),
     selectLoaded: () => set(loaded, true),
     /** Set if there is more to select, and it is known how much. */
-    selectAll: count < total && !reading && !stopped && selectAll,
+    selectAll: count < total && !reading && selectAll,
     /** Set if the last two clicks selected the ends of a range. It needs no keyboard. */
     selectBetween: !between.every(has) && (() => set(between, true)),
     /** With `isRange`, the entries since the previous click change too. */

@@ -1,6 +1,6 @@
 // What the file browser says when its list is incomplete or empty.
 import { Icon } from "../../../parts/icon.js";
-import { Notice, Spinner } from "../../../parts/status.js";
+import { Spinner } from "../../../parts/status.js";
 import { t } from "../../../texts.js";
 import { isOpen, useUploads } from "../../../uploads.js";
 import { mayWrite } from "../../../user.js";
@@ -13,13 +13,7 @@ export function Status({ folder, search, packing }) {
     return html`<${Spinner} text=${t(search ? "browser.searching" : "browser.sorting", { n: folder.read })} />`;
   if (!folder.entries?.length && !folder.error && folder.reading !== false)
     return html`<${Spinner} />`;
-  const further = html`<button class="button small" onClick=${folder.searchFurther}>
-    ${t("browser.search_further")}</button>`;
-  return (
-    folder.stopped &&
-    !folder.reading &&
-    html`<${Notice} kind="warn" action=${further}>${t("browser.search_stopped", { n: folder.read })}<//>`
-  );
+  return null;
 }
 
 export function Empty({ bucket, at, search }) {

@@ -6,9 +6,7 @@ import { bytes, t } from "../../../texts.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
 import { AddRuleDialog, describeRule } from "../lifecycle.js";
 
-/** Counting pauses after this many requests, each of which reads up to 5,000 versions. */
-const REQUESTS_MAX = 40;
-const NOTHING = { oldVersions: 0, oldBytes: 0, deleteMarkers: 0 };
+const NOTHING = { oldVersions: 0, oldBytes: 0, deletedFiles: 0, deletedBytes: 0 };
 
 export function Versioning({ bucket, reload }) {
   const [wanted, setWanted] = useState(null);
@@ -39,7 +37,7 @@ function Usage({ bucket }) {
   const count = async (total) => {
     const requestId = ++latestRequest.current;
     try {
-      for (let left = REQUESTS_MAX; left > 0; left -= 1) {
+      do {
         const part = await read("GetBucketVersionUsage", {
           bucketId: bucket.id,
           after: total.next,
@@ -51,9 +49,8 @@ function Usage({ bucket }) {
           ),
           next: part.next,
         };
-        setState({ ...total, busy: Boolean(part.next) && left > 1 });
-        if (!part.next) return;
-      }
+        setState({ ...total, busy: Boolean(part.next) });
+      } while (total.next);
     } catch (error) {
       if (requestId === latestRequest.current) setState({ ...total, error });
     }
@@ -72,10 +69,9 @@ function Usage({ bucket }) {
   if (state.error)
     return html`<${ErrorNotice} error=${state.error} reload=${() => count(state)} />`;
   if (state.busy) return html`<p class="soft">${t("versions.counting", values)}</p>`;
-  if (!state.next)
-    return html`<p>${state.oldVersions ? t("versions.usage", values) : t("versions.no_usage")}</p>`;
-  return html`<div class="spread"><p class="grow">${t("versions.partial_usage", values)}</p>
-    <button class="button small" onClick=${() => count(state)}>${t("versions.count_on")}</button></div>`;
+  const bin = { n: state.deletedFiles, size: bytes(state.deletedBytes) };
+  return html`<p>${state.oldVersions ? t("versions.usage", values) : t("versions.no_usage")}</p>
+    ${bin.n > 0 && html`<p>${t("versions.bin_usage", bin)}</p>`}`;
 }
 
 function Expiry({ bucket, reload }) {
