@@ -147,7 +147,7 @@ async def open_listeners(
         _instrument(api, "api_admin", measured, spans)
         history = TrafficHistory(node.platform.clock, measured.listeners.values)
         node.workers.runner.add(history, at_once=True)
-        node.workers.check_presence()
+        node.workers.check_after_start()
         await stop.enter_async_context(add_friends(node, mesh, admin, backups))
         # Jobs start after the last worker was added, so that they don't change the workers' ids.
         await stop.enter_async_context(in_background(backups.run_schedule()))

@@ -117,7 +117,7 @@ class Machine(SimNode):
             self.admin = replace(admin_context(node, _NO_MESH), mesh=None)
             self.admin.services.add(BACKUPS, self.backups)
             self.admin.services.add(BACKUP_SCHEDULES, self.backups)
-            node.workers.check_presence()
+            node.workers.check_after_start()
             monitor = HealthMonitor(self.admin)
             async with in_background(monitor.run()), in_background(self.backups.run_schedule()):
                 ready.set_result((node, peers))

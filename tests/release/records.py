@@ -12,6 +12,7 @@ import msgpack
 from garage_lite.appliance.offline_jobs import OfflineRequest
 from garage_lite.appliance.remounts import CheckHistory
 from garage_lite.core.block.scrub import ScrubGaps, ScrubState
+from garage_lite.core.block.walk import BlockWalk
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule, GoodBackup
 from garage_lite.core.model.notifications.events import Event, Queues
 from garage_lite.core.records import dumps, loads, pack, unpack
@@ -137,6 +138,7 @@ RECORDS = {
     "lifecycle": _row(LifecycleRun),
     "scrub": _row(ScrubState),
     "scrub's gaps": _row(ScrubGaps),
+    "block walk": _row(BlockWalk),
     "login": _json(LoginSession),
 }
 """By the names of their readers in released_readers.py. A record that the release does not have

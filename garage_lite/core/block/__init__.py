@@ -12,6 +12,7 @@ core/cluster/block transfers them.
     resync_counts    the current length of the resync queue
     space            when a node is short of space, and what it tells a refused client
     scrub            state and schedule of the scrub
+    walk             the position of the walk that looks for every referenced block
     pacing           tranquility, bandwidth limits and batch sizes for background work
     forwarding       when a block goes to one replica only, which passes it on
     replica_choice   latency estimates and Maglev hashing for choosing a replica to read

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
@@ -49,9 +49,10 @@ class LossWorker:
         store: BlockStore,
         is_recovering: Callable[[], bool],
         is_checking: Callable[[], bool],
-        check_blocks: Callable[[], None],
+        check_blocks: Callable[[bool], Awaitable[None]],
     ) -> None:
-        """`check_blocks` starts a thorough presence check. `is_checking` says if one runs."""
+        """`check_blocks` makes sure that a thorough presence check runs, also after a restart. With
+        True, one that is under way begins again. `is_checking` says if one runs."""
         self.tracker = tracker
         self._lost_blocks = lost_blocks
         self._store = store
@@ -63,7 +64,7 @@ class LossWorker:
         self._round = tracker.round
         self._recount_us = 0
         self._checked_round: int | None = None
-        """The round in which the running presence check was started, if this worker started it."""
+        """The round in which this worker last asked for a presence check."""
 
     async def refresh(self) -> list[Loss]:
         """Bring the record up to date as far as that is possible now, and return what to report."""
@@ -122,7 +123,11 @@ class LossWorker:
             if tracker.round == begun:
                 tracker.due.discard(FollowUp.FIND_UNREADABLE)
         if FollowUp.CHECK_BLOCKS in tracker.due:
-            self._follow_presence_check()
+            await self._check_blocks(self._checked_round != begun)
+            self._checked_round = begun
+            if tracker.round == begun:
+                tracker.due.discard(FollowUp.CHECK_BLOCKS)
+                await tracker.update()
         if FollowUp.RELEASE_BLOCKS in tracker.due and not self._store.files.is_indexing:
             if not tracker.is_in_doubt:
                 async for _ in self._release_blocks():
@@ -134,14 +139,6 @@ class LossWorker:
             await tracker.forget_settled_damage()
         except DiskFull:
             log.debug("the accepted damage is cleared once the disk has room")
-
-    def _follow_presence_check(self) -> None:
-        if self._checked_round != self.tracker.round:
-            self._checked_round = self.tracker.round
-            self._check_blocks()
-        elif not self._is_checking():
-            self._checked_round = None
-            self.tracker.due.discard(FollowUp.CHECK_BLOCKS)
 
     async def _restore_references(self) -> AsyncIterator[None]:
         restored = 0

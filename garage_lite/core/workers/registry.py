@@ -129,7 +129,7 @@ class Workers:
             store,
             self.is_recovering,
             self._is_presence_check_running,
-            partial(self.check_presence, thorough=True),
+            self._check_after_loss,
         )
         self.runner.add(self.losses)
         self.copy_check = CopyCheck(sync, state, self.sync.merged_us, self._lacks_blocks)
@@ -282,8 +282,22 @@ class Workers:
     async def stop(self) -> None:
         """Let each worker finish its current step, and cancel those that take too long."""
         await self.runner.stop()
+        if self._presence is not None:
+            await self._presence.save()
 
-    def check_presence(self, *, thorough: bool = False) -> None:
+    def check_after_start(self) -> None:
+        """Start comparing the packs with the index, and continue a walk over all blocks."""
+        if self._presence is None:
+            self._presence = PresenceCheck(self.store, self.resync)
+            self._presence.begin_as_stored()
+            self.runner.add(self._presence)
+
+    async def _check_after_loss(self, restarts: bool) -> None:
+        check = self._presence
+        if restarts or check is None or check.is_done or not check.is_thorough:
+            await self.check_presence(thorough=True).save()
+
+    def check_presence(self, *, thorough: bool = False) -> PresenceCheck:
         """Start looking for the file of every block that this node should store."""
         if self._presence is None or self._presence.is_done:
             self._presence = PresenceCheck(self.store, self.resync)
@@ -291,6 +305,7 @@ class Workers:
         else:
             self._presence.restart()
         self._presence.is_thorough |= thorough
+        return self._presence
 
     def _is_presence_check_running(self) -> bool:
         return self._presence is not None and not self._presence.is_done

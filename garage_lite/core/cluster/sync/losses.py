@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
 from typing import Final
+from zlib import crc32
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import MISSED_COLLECTION, OUT_OF_DATE, RecoveryTracker
@@ -53,10 +54,11 @@ REPAIR_FACT: Final = "repairing"
 """The mesh fact for `RepairStatus.is_pending`. A cluster's backups then keep their generations."""
 _ROW: Final = "losses"
 """[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
-kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects]. The
-kinds stand in for the record if its file is deleted."""
+kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects,
+checksums of the losses for which the blocks were checked]. The kinds stand in for the record if its
+file is deleted."""
 _TAG: Final = 1
-_NOTHING: Final = encode(_TAG, [[], [], None, [], [], [0, []]])
+_NOTHING: Final = encode(_TAG, [[], [], None, [], [], [0, []], []])
 _SETTLED_MAX: Final = 256
 _CLIENT_TABLES: Final = (Table.OBJECT, Table.UPLOAD, Table.PART, Table.K2V_ITEM)
 
@@ -99,6 +101,8 @@ class LossTracker:
         self._is_first_run = self._saved is _NOTHING
         due, settled, recovery, kinds, *more = decode(self._saved, _TAG)
         damaged, unreadable = (more or decode(_NOTHING, _TAG)[4:])[:2]
+        self._checked: list[int] = more[2] if len(more) > 2 else []
+        """The losses that have had their presence check, which a restart does not repeat."""
         self._damaged: list[str] = damaged
         """The SSTables that the last run knew to be damaged."""
         self.unreadable: tuple[int, list[bytes]] = tuple(unreadable)
@@ -171,6 +175,8 @@ class LossTracker:
         is_new = await self._record_damage()
         if not await self._end_older_metadata() and older is not None:
             is_new |= await self._add(LossKind.OLDER_METADATA, older, reached)
+        if is_new or older is not None:
+            self._checked = []
         await self._set_unchanged(False)  # After a crash, nobody knows.
         await self._resolve(restarts_recovery=is_new and not self._recovering.round)
 
@@ -276,12 +282,14 @@ class LossTracker:
                 loss.kind.value,
                 "; ".join(loss.details),
             )
-            self.due.add(FollowUp.CHECK_BLOCKS)
+            if _checksum(loss) not in self._checked:
+                self.due.add(FollowUp.CHECK_BLOCKS)
             self.changed.set()
             if loss.kind in METADATA_KINDS:
-                self.due.update(FollowUp)
+                self.due |= set(FollowUp) - {FollowUp.CHECK_BLOCKS}
                 self.round, self.kept = self.round + 1, None
         self._reported = {loss.kind for loss in losses}
+        self._checked = [*map(_checksum, losses)]
 
     async def _on_recovery_ended(self, reason: str, is_complete: bool) -> None:
         if is_complete:
@@ -345,7 +353,8 @@ class LossTracker:
         kinds = [loss.kind.value for loss in self._final()]
         damaged = [*map(_file_of, self._store.sstable_damage)] if self.has_lost_rows else []
         recovery = self.last_recovery and [*self.last_recovery, code_json(self.last_recovery[1])]
-        row = encode(_TAG, [due, self._settled, recovery, kinds, damaged, self.unreadable])
+        fields = [due, self._settled, recovery, kinds, damaged, self.unreadable, self._checked]
+        row = encode(_TAG, fields)
         if row != self._saved:
             try:
                 await self._state.set(_ROW, row)
@@ -374,6 +383,10 @@ def watch_changes(replica: Replica) -> Callable[[], bool]:
 def reportable(losses: Iterable[Loss]) -> list[Loss]:
     """Return the losses without those that the peers may still restore."""
     return [loss for loss in losses if loss.is_final or loss.kind not in METADATA_KINDS]
+
+
+def _checksum(loss: Loss) -> int:
+    return crc32(repr((loss.kind.value, loss.at_ms, loss.details)).encode())
 
 
 def _file_of(line: str) -> str:

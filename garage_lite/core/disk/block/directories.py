@@ -40,6 +40,7 @@ from garage_lite.core.block.markers import (
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
 from garage_lite.core.block.space import SHORT_INODES, is_low
+from garage_lite.core.block.walk import WALK_STATE, BlockWalk
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.fs.atomic import (
     make_directory_durably,
@@ -333,8 +334,11 @@ async def open_directories(
         if each.new and here.marker is None:
             require_mounted(files, each.directory.path)
     now = remember(decisions, before)
-    if any_removed(decisions, before, emptied):
+    if is_removed := any_removed(decisions, before, emptied):
         await state.set(BLOCKS_LOST, b"\x01")
+    if is_removed or any(each.new for each in decisions):  # After a restore, all are new.
+        walk = BlockWalk.decode(state.get(WALK_STATE))
+        await state.set(WALK_STATE, walk._replace(after=b"").encode())
     if now != before:
         await state.set(REMEMBERED, encode_remembered(now))
     for each in decisions:

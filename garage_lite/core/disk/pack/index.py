@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from garage_lite.core.block.format import LEAVES, leaf_of
-from garage_lite.core.block.pack_format import Location, PackRecord
+from garage_lite.core.block.pack_format import HEADER_BYTES, STORED_BYTES_MAX, Location, PackRecord
 from garage_lite.core.block.pack_index import (
     PackState,
     decode_location,
@@ -24,6 +24,7 @@ from garage_lite.core.block.pack_index import (
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row, rest_of
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Change, Update, View
@@ -101,6 +102,14 @@ class PackIndex:
         first, last = record_row(pack, start), record_row(pack, end)
         for keys, values in self._replica.durable.scan(first, last):
             yield [decode_record(key, value) for key, value in zip(keys, values, strict=True)]
+
+    def records_beyond(self, pack: bytes, size: int) -> Iterator[list[PackRecord]]:
+        """Yield the live records that a pack of this size lacks, in lists that may be empty."""
+        start = max(size - 2 * BLOCK_BYTES, 0)
+        if not any(self.records(pack, start, size)):  # A very large one may reach that far.
+            start = max(size - HEADER_BYTES - STORED_BYTES_MAX, 0)
+        for records in self.records(pack, start):
+            yield [record for record in records if record.location.end > size]
 
     def records_after(self, cursor: bytes) -> Iterator[list[PackRecord]]:
         """Yield the live records of all packs in order, in short lists. `cursor` is empty, or the

@@ -194,7 +194,10 @@ class PackRescan:
         return changes
 
     async def _seal(self, pack: bytes, good_end: int) -> None:
-        """Cut off a torn tail. A record that was indexed before is damaged instead, and stays."""
+        """Cut off a torn tail. A record that was indexed before is damaged instead, and stays.
+
+        A pack that ends before such a record is sealed at the record's end, which shows the loss.
+        """
         try:
             for records in self._index.records(pack, good_end):
                 good_end = max([good_end, *(record.location.end for record in records)])
@@ -202,7 +205,7 @@ class PackRescan:
             self.unreadable.add(pack)
             return
         size = await self._run(pack, self._cut_tail, allocated_bytes(good_end))
-        await self._index.write(seal(pack, size, self._index.clock.now_us()))
+        await self._index.write(seal(pack, max(size, good_end), self._index.clock.now_us()))
 
     def _cut_tail(self, pack: bytes, end: int) -> int:
         size = self._io.size(pack) or 0

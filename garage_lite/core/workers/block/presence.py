@@ -1,11 +1,15 @@
 """Finds out whether this node lacks blocks that it should store, for the health reports.
 
-A node cannot tell from its metadata alone that a data disk was emptied or that the metadata comes
-from an old snapshot. After each start, `PresenceCheck` therefore looks for the file of every
-referenced block, without reading it, and queues the missing ones for resync. `missing_blocks` then
-derives the current numbers from the resync queue.
+After each start, `PresenceCheck` compares the length of each pack with the index, and visits only
+the records that a short or missing pack lacks. It queues the missing blocks for resync, and
+`missing_blocks` then derives the current numbers from the resync queue.
 
-After a loss, the index itself may be wrong. The check is then thorough: it also reads the start of
+After a restore, a loss or a change of the data directories, the index may not list every needed
+block. The check then walks all references and looks for each block, without reading it. The walk
+continues after a restart. Single files have no index, so a node that has any walks after each
+start.
+
+After a loss, the index itself may be wrong. The walk is then thorough: it also reads the start of
 each record, because a block that was deleted with newer metadata has left a hole in its pack.
 """
 
@@ -13,8 +17,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from itertools import filterfalse, islice
 from typing import Final, NamedTuple
 
@@ -32,10 +37,12 @@ from garage_lite.core.block.resync import (
     resync_rows,
 )
 from garage_lite.core.block.resync_counts import slice_range
+from garage_lite.core.block.walk import WALK_STATE, BlockWalk
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.context import UNREADABLE_MAX
 from garage_lite.core.disk.monitor import RECHECK_SECONDS
-from garage_lite.core.errors import DamagedRow
+from garage_lite.core.errors import DamagedRow, DiskUnavailable, NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import is_thumbnail
@@ -55,6 +62,7 @@ log = logging.getLogger(__name__)
 BATCH_BLOCKS: Final = 64
 """Each lookup may cause a disk seek, and a batch occupies one of the threads that read blocks."""
 TRANQUILITY: Final = 4
+CHECKPOINT_US: Final = 10_000_000
 MARKS_PER_BATCH: Final = 256
 SAMPLE_BLOCKS: Final = 64
 """Maximum number of failed entries, and of due entries, that one report examines."""
@@ -76,83 +84,167 @@ def distrust_lost_blocks(store: BlockStore) -> None:
 
 
 class PresenceCheck:
-    """A worker that looks for the files of one batch of referenced blocks per step."""
+    """A worker that looks for one batch of blocks per step. It walks all referenced blocks, unless
+    `begin_as_stored` decides otherwise."""
 
     name = "Block presence check"
 
     def __init__(self, store: BlockStore, queue: ResyncQueue) -> None:
         self._store = store
         self._queue = queue
+        self._state = NodeState(store.replica, store.clock)
         self._pace = Tranquilizer()
         self._last: BlockHash | None = None
-        """The last block of the last completed step. A step that fails is repeated."""
+        """The last block of the walk's last completed step. A step that fails is repeated."""
         self.checked = 0
         self.missing = 0
         self.is_done = False
         self.is_thorough = False
+        self._walks = True
         self._must_restart = False
         self._skipped_from: tuple[BlockHash | None, int, int] | None = None
         """The position and the counts before the first batch that lacked a disk."""
+        self._suspects: AsyncIterator[Sequence[BlockHash]] | None = None
+        """The comparison of the packs, while it is under way."""
+        self._has_skipped_packs = False
+        self._has_single_files = store.files.has_single_files
+        self._checkpoint_us = 0
+
+    def begin_as_stored(self) -> None:
+        """Compare the packs, and walk only as far as that is due. Call it before the first step."""
+        try:
+            stored = self._state.get(WALK_STATE)
+            # An older release leaves no sign of single files that have all vanished.
+            has_index = not self._has_single_files and any(self._store.files.index.states())
+        except NodeError as error:
+            log.warning("All blocks are checked: %s", error.message)
+            return
+        after, self.is_thorough = BlockWalk.decode(stored)
+        self._last, self._walks = BlockHash(after) or None, stored is not None or not has_index
+        if after or not self._walks:
+            self._suspects = self._find_suspects()
 
     def restart(self) -> None:
-        """Make a check that is not done yet start again from the first block."""
+        """Make a check that is not done yet walk all blocks, from the first."""
         self._must_restart = True
 
     async def work(self) -> StepResult:
-        store = self._store
+        clock = self._store.clock
         if self._must_restart:
             self._must_restart, self._last, self.checked, self.missing = False, None, 0, 0
-            self._skipped_from = None
-        start_us = store.clock.monotonic_us()
-        batch = await self._next_batch()
-        if batch:
-            for block in filter(store.files.context.unreadable.__contains__, batch):
-                await store.is_readable(block)  # it may have been stored again
-            # The blocks that a repair is about to restore need no second look.
-            is_repairing = self._queue.repair.is_pending
-            known = {block for block in batch if is_repairing and store.is_marked_lost(block)}
-            unknown = [block for block in batch if block not in known]
-            absent = [one for one in await self._absent(unknown) if is_needed(store, one)]
-            now_us = store.clock.now_us()
-            new = [block for block in absent if store.entry(block) is None]
-            if new:
-                await store.write(
-                    [row for one in new for row in resync_rows(one, now_us) + lost_rows(one)]
-                )
-                store.files.counts.vanished += len(new)
-                self._queue.queued(len(new))
-                self._queue.notify()
-            elif absent:
-                # Another worker may just be queueing them, and reports count only durable entries.
-                await store.replica.barrier()
-            self._last = batch[-1]
-            self.checked += len(batch)
-            self.missing += len(absent) + len(known)
-        if len(batch) < BATCH_BLOCKS and not self._must_restart:
-            if self._skipped_from is not None:
-                return self._return_to_skipped()
-            self.is_done = True
-            return DONE
-        took_us = store.clock.monotonic_us() - start_us
+            self._skipped_from = self._suspects = None
+            self._walks, self._has_skipped_packs, self._checkpoint_us = True, False, 0
+        start_us = clock.monotonic_us()
+        if self._suspects is not None:
+            await self._check_suspects(self._suspects)
+        elif not (self._walks and await self._walk_on()) and not self._must_restart:
+            return await self._end()
+        if start_us >= self._checkpoint_us:
+            self._checkpoint_us = start_us + CHECKPOINT_US
+            await self.save()
+        took_us = clock.monotonic_us() - start_us
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(took_us, TRANQUILITY))
 
-    async def _absent(self, batch: list[BlockHash]) -> list[BlockHash]:
-        """Leave the blocks of a disk that is unavailable for the end."""
-        files = self._store.files
-        unknown: list[BlockHash] | None = None if self._store.has_all_disks else []
-        if self.is_thorough:
-            await files.verify_if_hollow(batch)
-        absent = await files.absent(batch, unknown)
-        if unknown is not None and self._skipped_from is None:
-            self._skipped_from = self._last, self.checked, self.missing
-        return absent
+    async def save(self) -> None:
+        """Store where the next run continues a walk that has not ended."""
+        if self._must_restart:
+            await self._store_walk(BlockWalk(b"", self.is_thorough))
+        elif self._walks and not self.is_done:
+            last = self._last if self._skipped_from is None else self._skipped_from[0]
+            await self._store_walk(BlockWalk(last or b"", self.is_thorough))
 
-    def _return_to_skipped(self) -> StepResult:
-        if self._skipped_from is not None and self._store.has_all_disks:
+    async def _store_walk(self, walk: BlockWalk | None) -> None:
+        try:
+            await self._state.set(WALK_STATE, None if walk is None else walk.encode())
+        except NodeError as error:  # The check goes on with a full or read-only disk.
+            log.debug("the position of the presence check is not stored: %s", error.message)
+
+    async def _end(self) -> StepResult:
+        """End the check, or return to what was left out once every disk is available."""
+        if self._skipped_from is None and not self._has_skipped_packs:
+            if self._walks:
+                await self._store_walk(BlockWalk() if self._has_single_files else None)
+            self.is_done = not self._must_restart
+            return DONE if self.is_done else BUSY
+        if not self._store.has_all_disks:
+            return StepResult(WorkerState.THROTTLED, int(RECHECK_SECONDS * 1_000_000))
+        if self._skipped_from is not None:
             self._last, self.checked, self.missing = self._skipped_from
-            self._skipped_from = None
-            return BUSY
-        return StepResult(WorkerState.THROTTLED, int(RECHECK_SECONDS * 1_000_000))
+        if self._has_skipped_packs:
+            self._suspects = self._find_suspects()
+        self._skipped_from, self._has_skipped_packs = None, False
+        return BUSY
+
+    async def _check(self, batch: Sequence[BlockHash]) -> bool:
+        """Queue the missing blocks of a batch. Return False if a disk was left out."""
+        store, files = self._store, self._store.files
+        for block in filter(files.context.unreadable.__contains__, batch):
+            await store.is_readable(block)  # it may have been stored again
+        # The blocks that a repair is about to restore need no second look.
+        is_repairing = self._queue.repair.is_pending
+        known = {block for block in batch if is_repairing and store.is_marked_lost(block)}
+        sought = [block for block in batch if block not in known]
+        unknown: list[BlockHash] | None = None if store.has_all_disks else []
+        if self.is_thorough:
+            await files.verify_if_hollow(sought)
+        absent = [one for one in await files.absent(sought, unknown) if is_needed(store, one)]
+        now_us = store.clock.now_us()
+        if new := [block for block in absent if store.entry(block) is None]:
+            await store.write(
+                [row for one in new for row in resync_rows(one, now_us) + lost_rows(one)]
+            )
+            files.counts.vanished += len(new)
+            self._queue.queued(len(new))
+            self._queue.notify()
+        elif absent:
+            # Another worker may just be queueing them, and reports count only durable entries.
+            await store.replica.barrier()
+        self.checked += len(batch)
+        self.missing += len(absent) + len(known)
+        return unknown is None
+
+    # --- comparing the packs
+
+    async def _check_suspects(self, suspects: AsyncIterator[Sequence[BlockHash]]) -> None:
+        self._suspects = self._find_suspects()  # After an error, it begins again.
+        try:
+            batch = await anext(suspects, None)
+        except DamagedRow as error:
+            log.warning("All blocks are checked: %s", error.message)
+            return self.restart()
+        if batch and not await self._check(batch):
+            self._has_skipped_packs = True
+        self._suspects = None if batch is None else suspects
+
+    async def _find_suspects(self) -> AsyncIterator[Sequence[BlockHash]]:
+        """Yield the blocks that were lost earlier, and those of short or missing packs."""
+        files = self._store.files
+        context, io = files.context, files.packs.io
+        for batch in _batches(sorted(context.unreadable)):
+            yield batch
+        for pack, state in list(files.index.states()):
+            try:
+                size = await context.look(partial(io.size, pack), io.directory_of(pack)) or 0
+            except DiskUnavailable:
+                size = None
+            if size is None or not context.is_available(io.directory_of(pack)):
+                self._has_skipped_packs = True
+            elif size < state.indexed or not state.sealed:
+                for records in files.index.records_beyond(pack, size):
+                    for batch in _batches([record.block for record in records]) or [[]]:
+                        yield batch
+            yield []
+
+    # --- walking
+
+    async def _walk_on(self) -> bool:
+        """Check the next referenced blocks, and return whether more may follow."""
+        before = self._last, self.checked, self.missing
+        if batch := await self._next_batch():
+            if not await self._check(batch):  # An unavailable disk is left for the end.
+                self._skipped_from = self._skipped_from or before
+            self._last = batch[-1]
+        return len(batch) == BATCH_BLOCKS
 
     async def _next_batch(self) -> list[BlockHash]:
         batch: list[BlockHash] = []
@@ -167,9 +259,15 @@ class PresenceCheck:
         return
 
     def progress(self) -> WorkerProgress:
+        share = int.from_bytes((self._last or b"")[:2]) / 65_536
         return WorkerProgress(
-            freeform=[f"{format_count(self.checked, 'block')} checked, {self.missing} missing"]
+            progress=f"{share:.2%}" if self._walks and not self.is_done else None,
+            freeform=[f"{format_count(self.checked, 'block')} checked, {self.missing} missing"],
         )
+
+
+def _batches(blocks: Sequence[BlockHash]) -> list[Sequence[BlockHash]]:
+    return [blocks[at : at + BATCH_BLOCKS] for at in range(0, len(blocks), BATCH_BLOCKS)]
 
 
 class MissingBlocks(NamedTuple):

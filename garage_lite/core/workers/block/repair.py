@@ -13,7 +13,9 @@ from collections.abc import AsyncIterator, Callable
 from typing import Final
 
 from garage_lite.core.block.resync import Row, lost_rows, resync_rows
+from garage_lite.core.block.walk import WALK_STATE, BlockWalk
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
 from garage_lite.core.text.plurals import format_count
@@ -127,7 +129,8 @@ class ClearResyncQueue:
             log.info("the resync queue was cleared: %d rows", self.cleared)
             self._on_cleared()
             return DONE
-        await self._store.write([(key, b"") for key in some[:BATCH_ROWS]])
+        walk = state_row(WALK_STATE), BlockWalk().encode()  # in case the node stops before the end
+        await self._store.write([walk, *((key, b"") for key in some[:BATCH_ROWS])])
         self.cleared += min(len(some), BATCH_ROWS)
         return BUSY
 
