@@ -1,6 +1,6 @@
 """This replica's responses to range reads: all rows, rows without common prefixes, or a summary.
 
-Only durable rows are read. Long scans yield to the event loop. The caller checks that this node may
+Only durable rows are read. Scans yield to the event loop. The caller checks that this node may
 serve the range. core/table/listing/summary.py explains summaries.
 """
 
@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from garage_lite.core.disk.lsm.loop_reads import RowScan, read_off_loop
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.lsm.memtable import Batch
@@ -133,14 +134,14 @@ class RangeReads:
         """Return about `most` rows from `start`, skipping common prefixes if `fold` has a
         delimiter. Raises DamagedRow or StorageFailed."""
         # Read these first, so that a proposal learned during the scan is in one of the two results.
-        undecided = self._undecided(start, end)
+        undecided = await read_off_loop(self._undecided, start, end)
         if fold is not None and fold.delimiter:
             skipper = PrefixSkipper(fold, start, most)
             await self._feed(skipper, end, watch)
             return skipper.response(undecided)
         rows: dict[bytes, bytes] = {}
         size = rows_since_yield = 0
-        for keys, values in self._store.scan(start, end):
+        async for keys, values in RowScan(self._store.scan, start, end):
             watch(keys, values)
             rows.update(zip(keys, values, strict=True))
             size += sum(map(len, keys)) + sum(map(len, values))
@@ -160,7 +161,7 @@ class RangeReads:
         while seek and skipper.resume < end:
             seek = False
             idle = rows_since_yield = 0
-            for keys, values in self._store.scan(skipper.resume, end):
+            async for keys, values in RowScan(self._store.scan, skipper.resume, end):
                 if keys and keys[-1] < skipper.resume:
                     idle += 1
                     seek = idle == _BATCHES_BEFORE_SEEK
@@ -198,7 +199,7 @@ class RangeReads:
             watch = _DeadRowWatch(self.chunks, request.versions, most)
             with suppress(_ManyDeadRows):
                 return await self.read(start, end, fold, most, watch)
-        undecided = self._undecided(start, end)
+        undecided = await read_off_loop(self._undecided, start, end)
         builder = SummaryBuilder(start, fold, request.wanted)
         await _SummaryScan(self._store, self.chunks, builder, request.versions).run(start, end)
         return builder.response(end, undecided)
@@ -229,8 +230,10 @@ class _SummaryScan:
         builder = self._builder
         if (stem := object_around(at)) is not None:
             # The newer rows of this key, which decide what is listed, are not in the range.
-            if any(keys for keys, _ in self._store.scan(at, after_prefix(stem))):
-                builder.dispute(after_prefix(stem))
+            async for keys, _ in RowScan(self._store.scan, at, after_prefix(stem)):
+                if keys:
+                    builder.dispute(after_prefix(stem))
+                    break
             at = after_prefix(stem)
         while not builder.done and (at := max(at, builder.resume)) < end:
             chunk = self._chunks.first_within(self._versions, at, end)
@@ -263,9 +266,9 @@ class _SummaryScan:
         with self._chunks.scanning(start, end) as scan:
             seek: bytes | None = start
             while seek is not None:
-                batches, seek = self._store.scan_with_deletions(seek, end), None
+                batches, seek = RowScan(self._store.scan_with_deletions, seek, end), None
                 idle = 0
-                for batch in batches:
+                async for batch in batches:
                     stem = self._stem
                     if (stopped_at := self._feed(batch, scan)) is not None:
                         return stopped_at

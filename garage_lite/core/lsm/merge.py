@@ -19,6 +19,13 @@ DELETIONS_PER_EMPTY_BATCH: Final = 1024
 """Number of deletions that `live_rows` skips for each empty batch that it yields."""
 
 
+class SkippedKeys(list[bytes]):
+    """The keys of an empty batch, which knows how far the scan has come."""
+
+    def __init__(self, last: bytes) -> None:
+        self.last = last
+
+
 class _Head:
     """A cursor that holds the next rows of one source."""
 
@@ -83,7 +90,7 @@ def live_rows(sources: Sequence[Iterator[Batch]]) -> Iterator[tuple[list[bytes],
                 yield [k for k, _ in live], [v for _, v in live]
             if skipped >= DELETIONS_PER_EMPTY_BATCH:
                 skipped = 0
-                yield [], []
+                yield SkippedKeys(keys[-1]), []
         else:
             yield keys, values  # type: ignore[misc]
 

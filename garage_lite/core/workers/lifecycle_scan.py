@@ -18,6 +18,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import CallerError, NoSuchUpload, QuorumNotReached
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
@@ -243,7 +244,7 @@ class LifecycleScan:
         rows, more = 0, False
         if self._key is None or self._key.stem != at:
             self._key, self._at = None, at
-        for keys, values in self._store.tables.durable().scan(self._at, end):
+        async for keys, values in RowScan(self._store.tables.durable().scan, self._at, end):
             for key, value in zip(keys, values, strict=True):
                 self._evaluate_row(key, value, now_ms, found)
                 self._at = key + b"\x00"
@@ -349,7 +350,7 @@ class LifecycleScan:
     async def _uploads(self, at: bytes, end: bytes, now_ms: int) -> ScanResult:
         due: list[bytes] = []
         rows, next_row = 0, None
-        for keys, values in self._store.tables.durable().scan(at, end):
+        async for keys, values in RowScan(self._store.tables.durable().scan, at, end):
             due += [
                 key
                 for key, value in zip(keys, values, strict=True)

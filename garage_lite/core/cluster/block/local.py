@@ -25,6 +25,7 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.block.disk_choice import Affinity
 from garage_lite.core.disk.block.locks import BlockLeases, BlockLocks
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DamagedRow, DiskUnavailable, StorageFailed
@@ -105,7 +106,7 @@ class BlockStore:
         Raises StorageFailed."""
         table = bytes((Table.BLOCK_REF,))
         start = table if after is None else after_prefix(block_refs_prefix(after))
-        for keys, _ in self.tables.durable().scan(start, after_prefix(table)):
+        async for keys, _ in RowScan(self.tables.durable().scan, start, after_prefix(table)):
             for key in keys:
                 if key[BLOCK_HASH] != after:
                     after = BlockHash(key[BLOCK_HASH])

@@ -14,6 +14,7 @@ from functools import partial
 from operator import eq
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import DamagedRow, DiskNotResponding, StorageFailed
 from garage_lite.core.sync.digest import (
@@ -100,9 +101,9 @@ class RowDigests:
         for start, end in shard.ranges():
             after = start
             while after < end:
+                rows, covered_to = await read_off_loop(self._read_batch, after, end)
                 if not self._digests.is_computing(shard):
                     return False
-                rows, covered_to = self._read_batch(after, end)
                 self._digests.add_rows(shard, rows, end if covered_to is None else covered_to)
                 after = end if covered_to is None else covered_to + b"\x00"
                 if rows:
@@ -133,7 +134,7 @@ class RowDigests:
             at = max(start, after + b"\x00")
             last = end if up_to is None else min(end, up_to + b"\x00")
             while at < last:
-                rows, covered_to = self._read_batch(at, last)
+                rows, covered_to = await read_off_loop(self._read_batch, at, last)
                 for key, value in rows:
                     if slot_of(key) in slots:
                         found[key] = row_hash(key, value)

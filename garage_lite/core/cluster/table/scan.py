@@ -12,9 +12,10 @@ must not know how rows are read.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.model.rowkeys import table_of
 from garage_lite.core.table.listing.summary import MIXED, SummaryRequest
 from garage_lite.core.table.prefix_skip import (
@@ -36,26 +37,14 @@ ReadFolded = Callable[[bytes, bytes, Delimiter, int], Awaitable[list[RowRun]]]
 (start, end, delimiter, most rows per replica) -> runs of rows, the first of which is at `start`."""
 
 
-class LocalScan:
-    """Adapts an iterator of batches to an asynchronous iterator.
-
-    It is not an async generator, because an abandoned generator would keep its SSTables open until
-    the event loop finalizes it.
-    """
-
-    def __init__(self, batches: Iterator[Batch], table: int) -> None:
-        self._batches = batches
-        self._hides_empty = table in EMPTY_IS_REMOVED
-
-    def __aiter__(self) -> LocalScan:
-        return self
+class LocalScan(RowScan[list[bytes]]):
+    """Iterates over a range of this node's rows."""
 
     async def __anext__(self) -> Batch:
-        for batch in self._batches:
-            if self._hides_empty and b"" in batch[1]:
-                return _unzipped(row for row in zip(*batch, strict=True) if row[1])
-            return batch
-        raise StopAsyncIteration
+        batch = await super().__anext__()
+        if b"" in batch[1] and table_of(batch[0][0]) in EMPTY_IS_REMOVED:
+            return _unzipped(row for row in zip(*batch, strict=True) if row[1])
+        return batch
 
 
 class QuorumScan:

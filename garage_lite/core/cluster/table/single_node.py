@@ -22,7 +22,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator, Timesta
 from garage_lite.core.cluster.table.quorum_io import Offered
 from garage_lite.core.cluster.table.scan import ListingQuery, LocalScan, Row
 from garage_lite.core.cluster.table.version_changes import VersionChange
-from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop, retries_slow_reads
 from garage_lite.core.disk.replica import Guard
 from garage_lite.core.errors import DamagedRow, NoSuchVersion
 from garage_lite.core.ids import BucketId, NodeId, VersionId
@@ -197,16 +197,17 @@ class SingleNodeTables:
     # --- reading
 
     async def get(self, key: bytes) -> bytes | None:
-        return self._replica.durable.get(key)
+        return await read_off_loop(self._replica.durable.get, key)
 
     async def with_prefix(self, prefix: bytes) -> list[Row]:
-        return self._replica.durable.with_prefix(prefix)
+        return await read_off_loop(self._replica.durable.with_prefix, prefix)
 
     async def versions(self, prefix: bytes, named: Iterable[bytes] | None) -> list[Row]:
-        return rows_that_decide(self._replica.durable, prefix, named)
+        named = None if named is None else list(named)
+        return await read_off_loop(rows_that_decide, self._replica.durable, prefix, named)
 
     def scan(self, start: bytes, end: bytes, pushed_rows: Sequence[Update]) -> LocalScan:
-        return LocalScan(self._replica.durable.scan(start, end), start[TABLE_AT])
+        return LocalScan(self._replica.durable.scan, start, end)
 
     def cached_version(self, prefix: bytes) -> ObjectVersion | None:
         if (version := self._current.get(prefix)) is not None:
@@ -217,7 +218,7 @@ class SingleNodeTables:
         if (version := self.cached_version(prefix)) is not None:
             return version
         if (version := newest_live_version(await self._tables.versions(prefix))) is not None:
-            # A local read does not suspend, so no write can have changed the version since.
+            # No task has run since the local read, so no write can have changed the version.
             headers = sum([len(name) + len(value) for name, value in version.meta.headers])
             self._current.put(prefix, version, _CACHE_ENTRY_BYTES + headers)
         return version

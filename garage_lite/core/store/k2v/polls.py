@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from garage_lite.core.cluster.fan_out import GRACE_SECONDS, FanOut
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import InvalidArgument, StorageFailed, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import (
@@ -259,7 +260,7 @@ class Polls:
         at = len(k2v_prefix_of(bounds[0]))
         rows: dict[bytes, bytes] = {}
         size = 0
-        for keys, values in self._view.scan(start, end):
+        async for keys, values in RowScan(self._view.scan, start, end):
             for key, value in zip(keys, values, strict=True):
                 if not marker.covers(key[at:], Item.decode(value).context):
                     rows[key] = value

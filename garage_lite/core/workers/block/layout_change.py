@@ -28,6 +28,7 @@ from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.resync import Row, resync_rows
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import NodeError
 from garage_lite.core.ids import PARTITIONS, BlockHash
@@ -218,7 +219,7 @@ class BlockMoveWorker:
             return
         last = b""
         start = bytes((Table.BLOCK_REF, partition))
-        for keys, _ in self._store.tables.durable().scan(start, after_prefix(start)):
+        async for keys, _ in RowScan(self._store.tables.durable().scan, start, after_prefix(start)):
             for key in keys:
                 if key[BLOCK_HASH] != last:
                     last = key[BLOCK_HASH]

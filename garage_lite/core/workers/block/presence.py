@@ -41,6 +41,7 @@ from garage_lite.core.block.walk import WALK_STATE, BlockWalk
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.block.context import UNREADABLE_MAX
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.disk.monitor import RECHECK_SECONDS
 from garage_lite.core.errors import DamagedRow, DiskUnavailable, NodeError
 from garage_lite.core.ids import BlockHash
@@ -347,7 +348,7 @@ async def marked_batches(
 ) -> AsyncGenerator[list[BlockHash], None]:
     """Yield the blocks that are marked as lost, or only those whose mark has this value."""
     start, batch = lost_key(BlockHash(b"")), list[BlockHash]()
-    for keys, values in store.tables.durable().scan(start, after_prefix(start)):
+    async for keys, values in RowScan(store.tables.durable().scan, start, after_prefix(start)):
         for key, value in zip(keys, values, strict=True):
             if mark in (None, value):
                 batch.append(block_of(key))

@@ -16,6 +16,7 @@ from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import PARTITIONS, BlockHash, BucketId, DataId
 from garage_lite.core.model import rowkeys
@@ -80,7 +81,7 @@ async def unreadable_objects(
     for start in prefixes:
         prefix, reported, newer = b"", b"", LiveVersionFilter()
         with suppress(DamagedRow):
-            for keys, values in rows.scan(start, after_prefix(start)):
+            async for keys, values in RowScan(rows.scan, start, after_prefix(start)):
                 for key, value in zip(keys, values, strict=True):
                     if rowkeys.object_prefix_of(key) != prefix:
                         prefix, newer = rowkeys.object_prefix_of(key), LiveVersionFilter()

@@ -16,6 +16,7 @@ from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.block.walk import WALK_STATE, BlockWalk
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.node_state import state_row
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
 from garage_lite.core.text.plurals import format_count
@@ -98,7 +99,7 @@ class BlockCountRepair:
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
         """Yield the referenced blocks, and then the blocks that have a file."""
         last = b""
-        for keys, _ in self._store.tables.durable().scan(*_REFS):
+        async for keys, _ in RowScan(self._store.tables.durable().scan, *_REFS):
             for key in keys:
                 if key[BLOCK_HASH] != last:
                     last = key[BLOCK_HASH]

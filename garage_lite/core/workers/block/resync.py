@@ -51,6 +51,7 @@ from garage_lite.core.block.resync import (
 from garage_lite.core.block.resync_counts import SLICES, slice_range
 from garage_lite.core.cluster.block.handoff import OwnerStatuses
 from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import (
     BlockMissing,
     DiskFull,
@@ -627,7 +628,9 @@ class ResyncQueue:
         due = 0
         now_us = clock.now_us()
         since_us = start - self._measured_us
-        for _, values in self.store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+        async for _, values in RowScan(
+            self.store.tables.durable().scan, _ENTRIES_START, _ENTRIES_END
+        ):
             due += sum(ResyncEntry.decode(value).due_us <= now_us for value in values)
             await asyncio.sleep(0)
         self._per_second = self._done * 1_000_000 / since_us if self._measured_us else 0.0
@@ -642,7 +645,7 @@ async def failed_entries(
 ) -> list[tuple[BlockHash, ResyncEntry]]:
     """Return the first `most` blocks whose last resync attempt failed (`block list-errors`)."""
     found = []
-    for keys, values in store.tables.durable().scan(_ENTRIES_START, _ENTRIES_END):
+    async for keys, values in RowScan(store.tables.durable().scan, _ENTRIES_START, _ENTRIES_END):
         for key, value in zip(keys, values, strict=True):
             entry = ResyncEntry.decode(value)
             if entry.errors:

@@ -17,6 +17,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import CallerError, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.model.block_lists import Pending, PendingState
@@ -69,7 +70,9 @@ class AbandonedWriteWorker:
 
     async def _rows(self, table: Table) -> AsyncIterator[tuple[bytes, bytes]]:
         """Yield this node's rows of the table."""
-        for keys, values in self._tables.durable().scan(bytes((table,)), bytes((table + 1,))):
+        async for keys, values in RowScan(
+            self._tables.durable().scan, bytes((table,)), bytes((table + 1,))
+        ):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
             await asyncio.sleep(0)

@@ -21,6 +21,7 @@ from itertools import groupby
 from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.ids import BlockHash, BucketId, DataId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import (
@@ -77,7 +78,7 @@ class _PerBucketScan:
 
     async def _scan_local(self, start: bytes, end: bytes) -> Rows:
         """Yield this node's own rows in the range."""
-        for keys, values in self._tables.durable().scan(start, end):
+        async for keys, values in RowScan(self._tables.durable().scan, start, end):
             for key, value in zip(keys, values, strict=True):
                 yield key, value
             await yield_to_loop()
@@ -158,7 +159,7 @@ class BlockRefRepair:
     async def find(self) -> AsyncIterator[Sequence[bytes]]:
         start, end = bytes((Table.BLOCK_REF,)), bytes((Table.BLOCK_REF + 1,))
         batch: list[tuple[bytes, BucketId]] = []
-        for keys, values in self._tables.durable().scan(start, end):
+        async for keys, values in RowScan(self._tables.durable().scan, start, end):
             for key, value in zip(keys, values, strict=True):
                 reference = BlockRef.decode(value)
                 if not reference.deleted:
