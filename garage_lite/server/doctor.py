@@ -69,6 +69,7 @@ from garage_lite.core.table.doctor import (
     tombstone_queue_rows,
 )
 from garage_lite.core.table.lost_ranges import describe_range, touches
+from garage_lite.core.table.sound_data import SoundData
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.plurals import format_count
 from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
@@ -294,18 +295,19 @@ def _check_contents(
     sources = None if has_loss else lookup
     may_lag, may_arrive = _lag_rule(sources, owner), partial(_has_other_source, sources, owner)
     accepted = AcceptedBlocks(_state(found, f"state/{ACCEPTED_BLOCKS_STATE}", Findings()) or b"")
+    holds = partial(_holds, lookup, owner)
 
     def place_of_block(block: BlockHash) -> BlockPresence:
-        if lookup and owner and not lookup.holds(NodeId(owner), partition_of(block), data=True):
+        if not holds(block):
             return BlockPresence.ELSEWHERE
         presence = _presence(found, blocks, packs, accepted, block, may_arrive)
         is_unknown = directories.missing and presence is not BlockPresence.CORRUPT
         return BlockPresence.HERE if is_unknown else presence
 
     now_us = offline_node.clock.now_us()
-    checked = check_rows(
-        found, place_of_block, now_us, findings, add, has_peers=has_peers, may_lag=may_lag
-    )
+    sound = None if found.gaps else SoundData(holds, lambda b: packs.has(b) or blocks.has(b))
+    check = partial(check_rows, has_peers=has_peers, may_lag=may_lag, sound=sound)
+    checked = check(found, place_of_block, now_us, findings, add)
     if history is None and any(touches(*each, Table.NODE) for each in lost_ranges):
         text = "the cluster layout is lost, so a node without peers needs its role again"
         findings.damage(LAYOUT_CHECK, found.directory, text)
@@ -350,6 +352,10 @@ def _lag_rule(lookup: Lookup | None, owner: bytes | None) -> MayLag:
         return lambda partition, data: False
     others = [node for node in lookup.nodes if node != owner]
     return lambda partition, data: any(lookup.holds(node, partition, data=data) for node in others)
+
+
+def _holds(lookup: Lookup | None, owner: bytes | None, block: BlockHash) -> bool:
+    return not (lookup and owner) or lookup.holds(NodeId(owner), partition_of(block), data=True)
 
 
 def _has_other_source(lookup: Lookup | None, owner: bytes | None, block: BlockHash) -> bool:

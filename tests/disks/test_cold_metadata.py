@@ -26,7 +26,7 @@ KEYS = [b"%s%02d" % (folder, number) for folder in FOLDERS for number in range(3
 class ColdDisk:
     """Nothing is cached, and a read ends only once the loop has run, or has failed to."""
 
-    def __init__(self, monkeypatch, node):
+    def __init__(self, monkeypatch, flushed):
         self.seeks = self.stalls = 0
         self.errors = []
         self.patience_seconds = 2
@@ -44,13 +44,13 @@ class ColdDisk:
 
         monkeypatch.setattr(_FaultyFile, "read_at", slow_read)
         monkeypatch.setattr(_FaultyFile, "read_cached", lambda *_: None)
-        access, live = node.metadata._access, node.metadata._live_files
+        access, live = flushed.metadata._access, flushed.metadata._live_files
         access.blocks = access.indexes = None
         live._publish(live.manifest)
 
 
 @pytest.fixture
-async def node(monkeypatch):
+async def flushed(monkeypatch):
     """A node without workers, whose objects are in three sorted runs."""
     host = faulty_host(monkeypatch)
     host.files.disk("/node/meta")
@@ -66,42 +66,44 @@ async def node(monkeypatch):
 
 
 @pytest.mark.parametrize("has_cache", [True, False])
-async def test_listings_and_lookups_never_hold_the_loop_during_a_seek(node, monkeypatch, has_cache):
+async def test_listings_and_lookups_never_hold_the_loop_during_a_seek(
+    flushed, monkeypatch, has_cache
+):
     """Where the cache can't be asked, it takes one slow read to find out that the disk is cold."""
-    bucket, disk = node.catalog.resolve("photos").id, ColdDisk(monkeypatch, node)
-    node.metadata._files._has_cache = has_cache
+    bucket, disk = flushed.catalog.resolve("photos").id, ColdDisk(monkeypatch, flushed)
+    flushed.metadata._files._has_cache = has_cache
     if not has_cache:
         disk.patience_seconds = 0.005
-        await node.tables.get(catalog_row(Table.BUCKET, bucket))
+        await flushed.tables.get(catalog_row(Table.BUCKET, bucket))
         disk.patience_seconds, disk.stalls = 2, 0
-    assert [each.key for each in (await node.listing.objects(bucket)).entries] == KEYS
-    assert (await node.listing.objects(bucket, delimiter=b"/")).prefixes == FOLDERS
-    assert (await node.listing.versions(bucket, delimiter=b"/")).prefixes == FOLDERS
-    assert (await node.objects.head(bucket, KEYS[7])).size == len(KEYS[7])
+    assert [each.key for each in (await flushed.listing.objects(bucket)).entries] == KEYS
+    assert (await flushed.listing.objects(bucket, delimiter=b"/")).prefixes == FOLDERS
+    assert (await flushed.listing.versions(bucket, delimiter=b"/")).prefixes == FOLDERS
+    assert (await flushed.objects.head(bucket, KEYS[7])).size == len(KEYS[7])
     assert disk.seeks >= 20 and disk.stalls == 0
 
 
 @pytest.mark.parametrize("summary", [None, SummaryRequest(False, True, 100)])
 @pytest.mark.parametrize("delimiter", [b"", b"/"])
 async def test_a_replica_gives_the_same_response_from_a_cold_disk(
-    node, monkeypatch, delimiter, summary
+    flushed, monkeypatch, delimiter, summary
 ):
-    start = in_bucket(Table.OBJECT, node.catalog.resolve("photos").id)
+    start = in_bucket(Table.OBJECT, flushed.catalog.resolve("photos").id)
     query = start, after_prefix(start), Delimiter(0, delimiter, False), 100, summary
-    warm = await node.tables.replica.ranges.read_for_listing(*query)
-    disk = ColdDisk(monkeypatch, node)
-    assert await node.tables.replica.ranges.read_for_listing(*query) == warm
+    warm = await flushed.tables.replica.ranges.read_for_listing(*query)
+    disk = ColdDisk(monkeypatch, flushed)
+    assert await flushed.tables.replica.ranges.read_for_listing(*query) == warm
     assert warm.rows and disk.seeks and not disk.stalls
 
 
-async def test_a_scan_through_deletions_continues_where_it_was(node, monkeypatch):
+async def test_a_scan_through_deletions_continues_where_it_was(flushed, monkeypatch):
     monkeypatch.setattr(merge, "DELETIONS_PER_EMPTY_BATCH", 1)
-    store, keys = node.metadata, [b"\xee\0%04d" % number for number in range(300)]
+    store, keys = flushed.metadata, [b"\xee\0%04d" % number for number in range(300)]
     for rows in ([(key, noise(0, 200)) for key in keys], [(key, None) for key in keys[1:-1]]):
         for at in range(0, len(rows), 50):
             await store.commit(rows[at : at + 50])
         await store.flush()
-    disk, starts = ColdDisk(monkeypatch, node), []
+    disk, starts = ColdDisk(monkeypatch, flushed), []
 
     def scan(start, end):
         starts.append(start)
@@ -112,8 +114,8 @@ async def test_a_scan_through_deletions_continues_where_it_was(node, monkeypatch
     assert any(keys[1] < start < keys[-2] for start in starts)
 
 
-async def test_a_read_that_fails_on_a_thread_is_repeated_with_parity(node, monkeypatch):
-    bucket = node.catalog.resolve("photos").id
-    ColdDisk(monkeypatch, node).errors = [OSError(errno.EIO, "bad sector")]
-    assert [each.key for each in (await node.listing.objects(bucket)).entries] == KEYS
-    await until_async(lambda: node.metadata.status().repairs)
+async def test_a_read_that_fails_on_a_thread_is_repeated_with_parity(flushed, monkeypatch):
+    bucket = flushed.catalog.resolve("photos").id
+    ColdDisk(monkeypatch, flushed).errors = [OSError(errno.EIO, "bad sector")]
+    assert [each.key for each in (await flushed.listing.objects(bucket)).entries] == KEYS
+    await until_async(lambda: flushed.metadata.status().repairs)

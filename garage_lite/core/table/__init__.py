@@ -18,6 +18,7 @@ combine. The package is pure and must not know about disks or the network.
     tombstones       when a tombstone may be garbage-collected
     metrics          per-table metrics under Garage's table names
     doctor           offline consistency check of a node's rows, and the rows that correct them
+    sound_data       spares that check its lookups, by reading the tables in order
     catalog_check    the same for buckets and their names
     lost_ranges      what an unreadable range of keys may have held
 """

@@ -1,8 +1,9 @@
 """Offline check that a node's rows can be decoded and are consistent with each other.
 
-The check streams through all rows in order, and looks up the rows that each one refers to. Its
-findings name the affected bucket and object. It must not know where rows and blocks are stored, or
-what other nodes store; data that is missing here may exist there.
+The check streams through all rows in order, and looks up the rows that each one refers to,
+unless `sound_data.py` has shown them to be right. Its findings name the affected bucket and object.
+It must not know where rows and blocks are stored, or what other nodes store; data that is missing
+here may exist there.
 
 Versions and parts are the authority, and the check derives the rows that follow from them: block
 references, counters, the deep-version index and the resync queue. Losing a row can also uncover an
@@ -19,7 +20,9 @@ from __future__ import annotations
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from enum import Enum
+from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.block.resync import (
@@ -54,6 +57,7 @@ from garage_lite.core.model.objects import (
 from garage_lite.core.model.rowkeys import CascadeKind, Table, bucket_of, table_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.table.catalog_check import CatalogCheck
+from garage_lite.core.table.sound_data import MALFORMED, SoundData
 from garage_lite.core.table.specs import SPECS, TABLE_NAMES
 from garage_lite.core.table.tombstones import is_tombstone_row
 from garage_lite.core.table.triggers import mark_upload_completed
@@ -67,7 +71,6 @@ WANTED_MAX: Final = 100_000
 _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
 """Nodes reject a new timestamp that is further ahead of their clock than this."""
 _DELETING_CASCADES: Final = (CascadeKind.DATA, CascadeKind.PARTS, CascadeKind.UPLOAD)
-_MALFORMED: Final = (StorageFailed, ValueError, TypeError, LookupError)
 
 Row = tuple[bytes, bytes | None]
 AddRows = Callable[[Iterable[Row]], None]
@@ -137,13 +140,17 @@ def check_rows(
     *,
     has_peers: bool = False,
     may_lag: MayLag = lambda partition, data: False,
+    sound: SoundData | None = None,
 ) -> RowCheckResult:
     """Check all rows, add every problem to `findings`, and pass the corrections to `add`.
 
     With `has_peers`, the corrections are such that any row of another node wins a merge. What a
     missed write explains is reported as behind where `may_lag` allows it, and otherwise as damage.
+    An empty `sound` saves most lookups. It needs `rows` whose scans leave out nothing.
     """
     check = _RowChecker(rows, block_presence, now_us, findings, add, has_peers, may_lag)
+    if sound is not None:
+        check.read_ahead(sound)
     for key, value in _scan(rows, None):
         check.row(key, value)
     return check.finish()
@@ -157,7 +164,7 @@ def tombstone_queue_rows(rows: RowSource, now_us: int) -> Iterator[Row]:
             if is_tombstone_row(key, value):
                 batch.queue_tombstone(key)
                 yield batch.rows.popitem()
-        except _MALFORMED:
+        except MALFORMED:
             continue  # `check_rows` reports it.
 
 
@@ -170,6 +177,10 @@ def _scan(rows: RowSource, table: Table | None) -> Iterator[tuple[bytes, bytes]]
 def _absence(block: BlockHash, presence: BlockPresence) -> str:
     state = "corrupt" if presence is BlockPresence.CORRUPT else "missing"
     return f"block {block.hex()} is {state} here"
+
+
+def _overhead(version: ObjectVersion) -> int:
+    return ENCRYPTION_OVERHEAD if version.meta.encryption else 0
 
 
 class _WriterView:
@@ -206,6 +217,7 @@ class _RowChecker:
         self._add = add
         self._has_peers = has_peers
         self._may_lag = may_lag
+        self._is_sound: Callable[[bytes], bool] = lambda data: False
         self._catalog = CatalogCheck()
         self._counted: Counter[int] = Counter()
         self._corrected: Counter[str] = Counter()
@@ -229,6 +241,17 @@ class _RowChecker:
         """The key prefix of the K2V items being counted."""
         self._counts = Counts()
 
+    def read_ahead(self, sound: SoundData) -> None:
+        for key, version in self._live_versions():
+            bucket = bucket_of(key)
+            if version.kind is VersionKind.INLINE:
+                sound.need_inline(rowkeys.inline_row(bucket, version.id))
+            with suppress(*MALFORMED):  # `row` reports it.
+                for data, size in self._pieces(key, version):
+                    sound.need_pages(rowkeys.pages_prefix(bucket, data), size, _overhead(version))
+        sound.read(partial(_scan, self._rows))
+        self._is_sound = sound.is_even
+
     def row(self, key: bytes, value: bytes) -> None:
         table = table_of(key) if key else 0
         self._counted[table] += 1
@@ -237,7 +260,7 @@ class _RowChecker:
             return
         try:
             decoded = spec.decode(key, value)
-        except _MALFORMED as error:
+        except MALFORMED as error:
             where, name = f"row {key.hex()[:80]}", spec.name or f"{table:#x}"
             text = f"of table {name}: {str(error) or type(error).__name__}"
             self._findings.damage("row", where, text)
@@ -295,23 +318,26 @@ class _RowChecker:
                 self._correct("old versions indexed", [(index_row, b"\x01")])
 
     def _check_data(self, key: bytes, version: ObjectVersion) -> None:
-        overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
-        pieces: list[tuple[DataId, int]] = []
-        may_lag = self._row_may_lag(key)
-        if version.kind is VersionKind.INLINE:
+        if version.kind is VersionKind.INLINE and not self._is_sound(version.id):
             if self._rows.get(rowkeys.inline_row(bucket_of(key), version.id)) is None:
-                self._report_unreadable(key, "its content is missing", may_lag=may_lag)
-        elif version.kind is VersionKind.BLOCKS:
-            pieces = [(DataId(version.id), version.size)]
+                text = "its content is missing"
+                self._report_unreadable(key, text, may_lag=self._row_may_lag(key))
         elif version.kind is VersionKind.MULTIPART:
             self._settle_upload(key, version)
-            pieces = [(part.data, part.size) for part in self._listed_parts(key, version)]
-            if len(pieces) < version.parts:
-                text = f"{version.parts - len(pieces)} of its {version.parts} parts are missing"
-                self._report_unreadable(key, text, may_lag=may_lag)
+        pieces = self._pieces(key, version)
+        if version.kind is VersionKind.MULTIPART and len(pieces) < version.parts:
+            text = f"{version.parts - len(pieces)} of its {version.parts} parts are missing"
+            self._report_unreadable(key, text, may_lag=self._row_may_lag(key))
         for data, size in pieces:
-            for text in self._check_pages(key, data, size, (overhead,)):
-                self._report_unreadable(key, text, may_lag=may_lag)
+            if not self._is_sound(data):
+                for text in self._check_pages(key, data, size, (_overhead(version),)):
+                    self._report_unreadable(key, text, may_lag=self._row_may_lag(key))
+
+    def _pieces(self, key: bytes, version: ObjectVersion) -> list[tuple[DataId, int]]:
+        """Return the ids and sizes of the data that a version has in blocks."""
+        if version.kind is VersionKind.MULTIPART:
+            return [(part.data, part.size) for part in self._listed_parts(key, version)]
+        return [(DataId(version.id), version.size)] if version.kind is VersionKind.BLOCKS else []
 
     def _row_may_lag(self, key: bytes) -> bool:
         return self._may_lag(partition_of(bucket_of(key)), False)
@@ -388,7 +414,9 @@ class _RowChecker:
         block, data = BlockHash(rowkeys.block_of(key)), DataId(key[rowkeys.TRAILING_ID])
         if reference.deleted or block == self._last_block or is_thumbnail(data):
             return
-        if self._rows.with_prefix(rowkeys.pages_prefix(reference.bucket, data)):
+        if self._is_sound(data) or self._rows.with_prefix(
+            rowkeys.pages_prefix(reference.bucket, data)
+        ):
             return
         self._last_block, presence = block, self._block_presence(block)
         is_awaited = presence is BlockPresence.AWAITED and self._is_queued(block)
@@ -454,18 +482,23 @@ class _RowChecker:
 
     def _used_ids(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield the row key of each live version, with each version or data id that it uses."""
+        for key, version in self._live_versions():
+            yield key, version.id
+            if version.kind is VersionKind.MULTIPART:
+                with suppress(*MALFORMED):  # `row` has reported it.
+                    yield from ((key, part.data) for part in self._listed_parts(key, version))
+
+    def _live_versions(self) -> Iterator[tuple[bytes, ObjectVersion]]:
         prefix, newer = b"", LiveVersionFilter()
         for key, value in _scan(self._rows, Table.OBJECT):
             if rowkeys.object_prefix_of(key) != prefix:
                 prefix, newer = rowkeys.object_prefix_of(key), LiveVersionFilter()
             try:
                 version = ObjectVersion.decode(rowkeys.timestamp_of(key), value)
-                if newer.admit(version):
-                    yield key, version.id
-                    if version.kind is VersionKind.MULTIPART:
-                        yield from ((key, part.data) for part in self._listed_parts(key, version))
-            except _MALFORMED:
-                continue  # `row` has reported it.
+            except MALFORMED:
+                continue  # `row` reports it.
+            if newer.admit(version):
+                yield key, version
 
     # --- K2V counters and the resync queue
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -52,8 +53,9 @@ from garage_lite.core.model.rowkeys import (
     upload_row,
 )
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
-from garage_lite.core.table import doctor
+from garage_lite.core.table import doctor, sound_data
 from garage_lite.core.table.doctor import BlockPresence, RowCheckResult, check_rows
+from garage_lite.core.table.sound_data import SoundData
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.table.tombstones import is_tombstone_row, row_of
 
@@ -455,3 +457,61 @@ def test_findings_are_bounded_but_all_counted() -> None:
     findings.damage("log", "there", "torn")
     assert len(findings.reported) == 1001 and not findings.sound
     assert findings.counts["block file", "note"] == 3000
+
+
+# --- reading in order
+
+
+def outcome(rows: Values, places: dict[bytes, BlockPresence], *, in_order: bool, **options):
+    def place(block: BlockHash) -> BlockPresence:
+        return places.get(block, BlockPresence.HERE)
+
+    def holds(block: BlockHash) -> bool:
+        return place(block) is not BlockPresence.ELSEWHERE
+
+    sound = SoundData(holds, lambda block: place(block) is BlockPresence.HERE) if in_order else None
+    findings, added = Findings(), []
+    checked = check_rows(
+        DictRows(rows), place, NOW_US, findings, added.extend, sound=sound, **options
+    )
+    return findings.reported, added, checked[:-1]
+
+
+@pytest.mark.parametrize("has_peers", [False, True])
+@pytest.mark.tier("medium")
+def test_ordered_passes_find_what_lookups_find(has_peers: bool, monkeypatch) -> None:
+    monkeypatch.setattr(sound_data, "SLOTS", 64)
+    whole, chance = sound_rows(), random.Random(has_peers)
+    writing = Pending(PendingState.WRITING, 0, NodeId(b"n" * 32), b"boot").encode()
+    twin = version_row(b"twin", b"2", VersionKind.BLOCKS, 30)
+    changes = [(key, value) for key in whole for value in (None, b"", b"\xc1")]
+    changes += [
+        (key, BlockRef(BUCKET, True).encode()) for key in whole if key[0] == Table.BLOCK_REF
+    ]
+    changes += [(pending_row(BUCKET, DataId(data * 16)), writing) for data in (b"2", b"p", b"w")]
+    changes += [twin, *data_rows(b"2", [(b"y", 26)]).items(), *data_rows(b"p", [(b"z", 4)]).items()]
+    cases = [[change] for change in changes] + [chance.sample(changes, 3) for _ in range(60)]
+    for case in cases:
+        rows = {key: value for key, value in (whole | dict(case)).items() if value is not None}
+        for places in (
+            {},
+            {chance.choice([b"x", b"y", b"z"]) * 32: chance.choice([*BlockPresence])},
+        ):
+            found = outcome(rows, places, in_order=True, has_peers=has_peers)
+            assert found == outcome(rows, places, in_order=False, has_peers=has_peers), case
+
+
+@pytest.mark.parametrize("has_peers", [False, True])
+def test_sound_files_need_no_lookups(has_peers: bool, monkeypatch) -> None:
+    rows, asked = {}, []
+    for number in range(20):
+        name = bytes([number])
+        rows |= [version_row(name, name, VersionKind.BLOCKS, 9)]
+        rows |= data_rows(name, [(name, 3), (b"x", 3), (b"x", 3)])
+    rows |= [version_row(b"small", b"1", VersionKind.INLINE, 5)]
+    rows[inline_row(BUCKET, VersionId(b"1" * 16))] = b"hello"
+    rows = {key: value for key, value in rows.items() if key not in unfinished_rows()}
+    monkeypatch.setattr(DictRows, "get", lambda _, key: asked.append(key))
+    monkeypatch.setattr(DictRows, "with_prefix", lambda _, key: asked.append(key))
+    outcome(rows, {}, in_order=True, has_peers=has_peers)
+    assert not [key for key in asked if key[0] not in (Table.BUCKET, Table.ALIAS)]

@@ -41,6 +41,7 @@ from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row, rest_of
 from garage_lite.core.ports import File, OpenMode
+from garage_lite.core.table.sound_data import Balance
 
 INDEX_CHECK: Final = "pack index"
 HEADER_CHECK: Final = "pack header"
@@ -74,6 +75,7 @@ class PackCheck:
         self._lacks_reference = False
         """Whether such a block has lost its reference too, so that references prove nothing."""
         self._decompressor = zstandard.ZstdDecompressor()
+        self._listed = Balance()
         self._sizes: dict[bytes, int] = {}
         self.bad: dict[BlockHash, ScanResult] = {}
         """The blocks whose indexed record is unusable, although its pack is long enough."""
@@ -103,12 +105,11 @@ class PackCheck:
 
     def _indexed(self) -> Iterator[PackRecord]:
         """Yield the location of every block, in the order of the packs if the index is intact."""
-        for key, value in self._rows(Table.PACK_RECORD):
-            try:
-                block, at = decode_record(key, value)
-            except StorageFailed:
-                continue  # The check of the rows reports it.
-            current = self._packs.location(block)
+        for count, records in ((1, self._records()), (-1, self._locations())):
+            for block, at in () if self._store.gaps else records:
+                self._listed.add(block, at, count)
+        for block, at in self._records():
+            current = at if self._is_listed(block) else self._packs.location(block)
             if current is not None and current[:2] == at[:2]:
                 yield PackRecord(block, current)
         for record in self._unprotected():
@@ -118,13 +119,27 @@ class PackCheck:
 
     def _unprotected(self) -> Iterator[PackRecord]:
         """Yield the locations without a PACK_RECORD row. Compaction would destroy those records."""
-        for key, value in self._rows(Table.BLOCK_LOCATION):
+        for block, at in self._locations():
+            if not self._is_listed(block) and self._packs.row(record_row(*at[:2])) is None:
+                yield PackRecord(block, at)
+
+    def _is_listed(self, block: BlockHash) -> bool:
+        """Return True if the two tables are known to agree on a block, which saves a lookup."""
+        return not self._store.gaps and self._listed.is_even(block)
+
+    def _records(self) -> Iterator[PackRecord]:
+        for key, value in self._rows(Table.PACK_RECORD):
             try:
-                at = decode_location(value)
+                yield decode_record(key, value)
             except StorageFailed:
                 continue  # The check of the rows reports it.
-            if self._packs.row(record_row(at.pack, at.offset)) is None:
-                yield PackRecord(BlockHash(rest_of(key)), at)
+
+    def _locations(self) -> Iterator[PackRecord]:
+        for key, value in self._rows(Table.BLOCK_LOCATION):
+            try:
+                yield PackRecord(BlockHash(rest_of(key)), decode_location(value))
+            except StorageFailed:
+                continue  # The check of the rows reports it.
 
     def _rows(self, table: Table) -> Iterator[tuple[bytes, bytes]]:
         start = local_row(table, b"")

@@ -114,7 +114,7 @@ class ClearResyncQueue:
 
     name = "Resync queue clearing worker"
 
-    def __init__(self, store: BlockStore, on_cleared: Callable[[], None]) -> None:
+    def __init__(self, store: BlockStore, on_cleared: Callable[[], object]) -> None:
         """The queue is the only record of missing blocks, so `on_cleared` must look for them."""
         self._store = store
         self._on_cleared = on_cleared
