@@ -16,6 +16,7 @@ U = TypeVar("U")
 
 CONCURRENCY_MAX: Final = 32
 """Low enough to leave most of a link's RPC slots to other callers."""
+SLICE_SECONDS: Final = 0.015
 
 
 class TaskSet:
@@ -114,6 +115,22 @@ async def yielding(items: Iterable[T], per_turn: int = 200) -> AsyncIterator[T]:
         yield item
         if number % per_turn == 0:
             await asyncio.sleep(0)
+
+
+class TimeSlice:
+    """Spreads steps of unknown cost, such as reads of a cold disk, over event loop iterations."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._until: float | None = None
+
+    async def wait(self) -> None:
+        """Return at once, unless the steps of this iteration have taken SLICE_SECONDS."""
+        while self._until is not None and self._loop.time() >= self._until:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        if self._until is None:
+            self._until = self._loop.time() + SLICE_SECONDS
+            self._loop.call_soon(setattr, self, "_until", None)
 
 
 async def map_bounded(

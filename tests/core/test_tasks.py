@@ -7,7 +7,9 @@ import asyncio
 import pytest
 
 from garage_lite.core.tasks import (
+    SLICE_SECONDS,
     TaskSet,
+    TimeSlice,
     cancel_and_wait,
     gather_or_cancel,
     in_background,
@@ -88,3 +90,22 @@ async def test_waiting_for_an_event_says_whether_it_came():
     asyncio.get_running_loop().call_soon(event.set)
     assert await wait_for_event(event, None)
     assert event.is_set()
+
+
+async def test_slow_steps_are_spread_over_iterations(monkeypatch):
+    loop, now, order = asyncio.get_running_loop(), [0.0], []
+    monkeypatch.setattr(loop, "time", lambda: now[0])
+    time_slice = TimeSlice()
+
+    async def step(number):
+        await time_slice.wait()
+        now[0] += SLICE_SECONDS * 0.6
+        order.append(number)
+
+    async def other():
+        for _ in range(3):
+            order.append("other")
+            await asyncio.sleep(0)
+
+    await asyncio.gather(other(), *map(step, range(5)))
+    assert order == ["other", 0, 1, "other", 2, 3, "other", 4]

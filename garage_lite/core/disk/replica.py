@@ -8,7 +8,8 @@ writers' view. A decision that a guard makes on the writers' view is therefore f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -33,6 +34,7 @@ from garage_lite.core.model.rowkeys import TABLE_AT, Table
 from garage_lite.core.table.apply import plan_changes
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import Change, Removal, View, is_catalog
+from garage_lite.core.tasks import TimeSlice
 
 Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
@@ -170,6 +172,17 @@ class Replica:
             await written
         except DiskFull as error:
             raise self._disk_error() from error
+
+    async def preload_references(self, rows: Iterable[Change]) -> None:
+        """Read the block references among the rows in key order, and let other tasks run too.
+
+        `apply` can't do that, so it would stall the node for all seeks of a batch on a cold disk.
+        """
+        time_slice = TimeSlice()
+        with suppress(NodeError):  # The write meets the error again if it needs the row.
+            for key in sorted(row.key for row in rows if row.key[TABLE_AT] == Table.BLOCK_REF):
+                await time_slice.wait()
+                self._store.get(key)
 
     def _drop(self, tombstones: Sequence[bytes], now_ms: int) -> list[asyncio.Future[None]]:
         """Drop tombstones before they are flushed, or else leave them to their worker."""

@@ -130,13 +130,12 @@ def block_ref_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: byt
         return
     if new is not None:
         batch.queue_tombstone(key)
-    if not was_deleted and not any(
-        not BlockRef.decode(value).deleted
-        for _, value in batch.siblings(
-            rowkeys.block_refs_prefix_of(key),
-            batch.view.with_prefix(rowkeys.block_refs_prefix_of(key)),
-        )
-    ):
+    prefix = rowkeys.block_refs_prefix_of(key)
+    if was_deleted or prefix in batch.checked_blocks:
+        return
+    batch.checked_blocks.add(prefix)
+    references = batch.siblings(prefix, batch.view.with_prefix(prefix))
+    if all(BlockRef.decode(value).deleted for _, value in references):
         batch.rows.update(deletion_rows(rowkeys.block_of(key), batch.now_ms * 1000))
 
 

@@ -40,6 +40,8 @@ class WriteBatch:
     counters: dict[BucketId, Counters] = field(default_factory=dict)
     by_prefix: dict[bytes, list[bytes]] = field(default_factory=dict)
     """The keys in `rows` that the changes named directly, by bloom prefix."""
+    checked_blocks: set[bytes] = field(default_factory=set)
+    """The key prefixes of the block references that a trigger has read. There may be thousands."""
     aborted: tuple[bytes, ...] = ()
     """The keys of the object rows that a trigger has aborted."""
     is_low: bool = False

@@ -1,7 +1,7 @@
 """Garbage-collects the data of deleted versions, parts and uploads, in bounded batches.
 
 A row of the CASCADE table is written in the same WAL record as the deletion that causes it, so a
-crash loses no work. Every batch is idempotent.
+crash loses no work. Every batch is idempotent, and may serve many cascades.
 
 In a cluster, each replica of the deleted row has the cascade. The first replica runs it for all of
 them, and the others check later that it was done.
@@ -42,7 +42,7 @@ from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update, bounded_parts, row_bytes
-from garage_lite.core.tasks import gather_or_cancel, wait_for_event
+from garage_lite.core.tasks import TimeSlice, gather_or_cancel, wait_for_event
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger(__name__)
@@ -239,9 +239,11 @@ async def listed_on_any_replica(
     return {part.data for _, value in rows if value for part in decode_part_list(value)}
 
 
-BATCH_CHANGES: Final = 96
+BATCH_CHANGES: Final = 256
 """Rows changed per WAL record. Their derived changes are computed without yielding, so this bounds
 how long the event loop is blocked."""
+STEP_CASCADES: Final = 120
+"""Cascades per step. Those of one block each fit into one batch."""
 CONCURRENCY_MIN: Final = 8
 CONCURRENCY_MAX: Final = 32
 """Bounds on the number of concurrent cascades in a cluster, where each waits for several round
@@ -281,27 +283,26 @@ class CascadeWorker:
         self._clock = clock
         self._leases = leases
         self._completed_count = 0
+        self._position = _START
+        """Where the next step begins, so that it does not read past the rows just deleted."""
         self._waiting = False
         """Whether some cascade is left, because its data is being read or it is not due yet."""
 
     async def work(self) -> StepResult:
         self._waiting = False
-        keys = await self._due_cascades()
+        start, self._position = self._position, _START
+        keys = await self._due_cascades(start)
+        if not keys and start != _START:
+            keys = await self._due_cascades(_START)
         if not keys:
             return IDLE
-        waiting = iter(keys)
-
-        async def process_keys() -> None:
-            for key in waiting:
-                await self._process(key)
-
+        self._position = keys[-1] + b"\x00"
         concurrency = max(
             CONCURRENCY_MIN,
             int(min(self._round_trip() / ROUND_TRIP_PER_TASK_SECONDS, CONCURRENCY_MAX)),
         )
-        await gather_or_cancel(
-            process_keys() for _ in range(1 if self._tables.single_node else concurrency)
-        )
+        tasks = 1 if self._tables.single_node else min(concurrency, len(keys))
+        await gather_or_cancel(self._process(keys[first::tasks]) for first in range(tasks))
         return BUSY
 
     async def wait(self) -> None:
@@ -312,17 +313,15 @@ class CascadeWorker:
     def progress(self) -> WorkerProgress:
         return WorkerProgress(freeform=(f"{self._completed_count} since the start",))
 
-    async def _due_cascades(self) -> list[bytes]:
-        """Return the cascades that are due on this node, earliest first."""
-        now_us = self._clock.now_us()
-        async for keys, _ in self._tables.scan(_START, _END):
-            free = [key for key in keys if self._is_due(key, now_us)]
-            if free:
-                return free
+    async def _due_cascades(self, start: bytes) -> list[bytes]:
+        """Return the next cascades that are due on this node, earliest first."""
+        now_us, due = self._clock.now_us(), list[bytes]()
+        async for keys, _ in self._tables.scan(start, _END):
+            due += (key for key in keys if self._is_due(key, now_us))
             self._waiting = self._waiting or bool(keys)
-            if keys and rowkeys.due_us_of(keys[-1]) > now_us:
+            if len(due) >= STEP_CASCADES or (keys and rowkeys.due_us_of(keys[-1]) > now_us):
                 break
-        return []
+        return due[:STEP_CASCADES]
 
     def _is_due(self, key: bytes, now_us: int) -> bool:
         if self._leases.held(rowkeys.cascade_of(key)[1]):
@@ -334,35 +333,58 @@ class CascadeWorker:
         """Return whether this node is the one that should run a cascade."""
         return self._tables.is_first_replica(_row_of(key))
 
-    async def complete(self, key: bytes) -> None:
-        """Run and remove a confirmed cascade. Raises Unavailable or StorageFailed."""
-        if self.is_first_replica(key) or self._may_have_data(key):
-            await self._delete_data(key)
-            self._completed_count += 1
-        else:
-            await self._tables.write([Update(key, b"")], deletes_only=True)
+    async def complete(self, *keys: bytes) -> None:
+        """Run and remove confirmed cascades. Raises Unavailable or StorageFailed."""
+        batch: list[Change] = []
+        ended: list[Change] = []
+        time_slice, count = TimeSlice(), 0
+        for key in keys:
+            await time_slice.wait()
+            if self.is_first_replica(key) or self._may_have_data(key):
+                count += 1
+                batch += self._replaced(key)
+                async for changes in self._deletions(key):
+                    batch += changes
+                    if len(batch) >= BATCH_CHANGES:
+                        await self._write(batch, ended)
+                        batch, ended = [], []
+            ended.append(Update(key, b""))
+        await self._write(batch, ended)
+        self._completed_count += count
 
-    async def _process(self, key: bytes) -> None:
+    async def _process(self, keys: Sequence[bytes]) -> None:
+        actions = {key: await self._decide(key) for key in keys}
+        confirmed = [key for key in keys if actions[key] is CascadeAction.DELETE]
+        changes = [Update(key, b"") for key in keys if actions[key] is CascadeAction.DROP]
+        waiting = [key for key in keys if actions[key] is CascadeAction.WAIT]
+        later_us = self._clock.now_us() + RETRY_AFTER_US
+        for key in waiting + await self._unfinished(confirmed):
+            if cause := self._tables.durable().get(key):
+                later = rowkeys.cascade_row(*rowkeys.cascade_of(key), later_us)
+                changes += [Update(key, b""), Update(later, cause)]
+        if changes:
+            await self._tables.write(changes, deletes_only=True)
+
+    async def _decide(self, key: bytes) -> CascadeAction:
         try:
             if rowkeys.cascade_of(key)[2] == CascadeKind.SUPERSEDED:
                 await settle(self._tables, key)
-                action = CascadeAction.DROP
-            elif rowkeys.cascade_of(key)[2] == CascadeKind.FENCE:
-                action = await decide_fence(self._tables, key)
-            else:
-                action = await check_cause(self._tables, key)
-            if action is CascadeAction.DELETE:
-                await self.complete(key)
-                return
+                return CascadeAction.DROP
+            if rowkeys.cascade_of(key)[2] == CascadeKind.FENCE:
+                return await decide_fence(self._tables, key)
+            return await check_cause(self._tables, key)
         except (Unavailable, DamagedRow) as error:
             log.debug("a cascade waits: %s", error)
-            action = CascadeAction.WAIT
-        changes = [Update(key, b"")]
-        if action is CascadeAction.WAIT:
-            later_us = self._clock.now_us() + RETRY_AFTER_US
-            cause = self._tables.durable().get(key) or CONFIRMED
-            changes.append(Update(rowkeys.cascade_row(*rowkeys.cascade_of(key), later_us), cause))
-        await self._tables.write(changes, deletes_only=True)
+            return CascadeAction.WAIT
+
+    async def _unfinished(self, keys: list[bytes]) -> list[bytes]:
+        """Run confirmed cascades together, or else one by one. Return those that must wait."""
+        try:
+            await self.complete(*keys)
+        except (Unavailable, DamagedRow) as error:
+            log.debug("a cascade waits: %s", error)
+            return keys if len(keys) == 1 else [k for k in keys if await self._unfinished([k])]
+        return []
 
     def _may_have_data(self, key: bytes) -> bool:
         """Return whether, judging by local rows, some of the cascade's data may still exist.
@@ -383,7 +405,7 @@ class CascadeWorker:
             return bool(self._replaced(key))
         return not has_tombstones
 
-    async def _delete_data(self, key: bytes) -> None:
+    def _deletions(self, key: bytes) -> AsyncIterator[list[Change]]:
         bucket, removed, kind = rowkeys.cascade_of(key)
         by_kind: dict[bytes, Callable[[BucketId, bytes], AsyncIterator[list[Change]]]] = {
             CascadeKind.DATA: self._data,
@@ -391,13 +413,7 @@ class CascadeWorker:
             CascadeKind.UPLOAD: self._upload,
             CascadeKind.COMPLETED: partial(self._completed, key),
         }
-        batch: list[Change] = self._replaced(key)
-        async for changes in by_kind[kind](bucket, removed):
-            batch += changes
-            if len(batch) >= BATCH_CHANGES:
-                await self._write(batch)
-                batch = []
-        await self._write(batch, [Update(key, b"")])
+        return by_kind[kind](bucket, removed)
 
     def _replaced(self, key: bytes) -> list[Change]:
         """Return tombstones for the rows of a part that was replaced by a newer part with the same
@@ -408,13 +424,15 @@ class CascadeWorker:
             return []
         return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
 
-    async def _write(self, batch: list[Change], last: Sequence[Change] = ()) -> None:
-        """Write a batch of changes, followed by `last`.
+    async def _write(self, batch: list[Change], last: Sequence[Change]) -> None:
+        """Write a batch of changes in key order, followed by `last`.
 
         On a single node this is one WAL record. In a cluster, whatever a row refers to is deleted
         before the row itself, and the cascade row is deleted last.
         """
-        if self._tables.single_node:
+        batch.sort()
+        await self._tables.replica.preload_references(batch)
+        if self._tables.single_node and (batch or last):
             await self._tables.write([*batch, *last], deletes_only=True)
             return
         first = (Table.BLOCK_REF, Table.CASCADE)
@@ -429,7 +447,7 @@ class CascadeWorker:
         dead = BlockRef(bucket, deleted=True).encode()
         async for key, value in self._rows(rowkeys.pages_prefix(bucket, data)):
             refs = {rowkeys.block_ref_row(block.hash, data) for block in decode_page(value)}
-            yield [*(Update(ref, dead) for ref in sorted(refs)), Update(key, b"")]
+            yield [*(Update(ref, dead) for ref in refs), Update(key, b"")]
 
     async def _part_lists(self, bucket: BucketId, removed: bytes) -> AsyncIterator[list[Change]]:
         async for key, value in self._rows(rowkeys.part_lists_prefix(bucket, VersionId(removed))):

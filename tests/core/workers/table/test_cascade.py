@@ -27,7 +27,7 @@ from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
-from garage_lite.core.workers.table.cascade import CascadeWorker
+from garage_lite.core.workers.table.cascade import CONFIRMED, CascadeWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk, TurnedClock
@@ -262,4 +262,25 @@ async def test_data_whose_pages_can_not_be_read_holds_up_no_other(
     await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
     assert {block_of(key) for key in await world.rows(Table.RESYNC)} == {block(1), block(2)}
     assert len(await world.rows(Table.CASCADE)) == 1, "it waits"
+    await world.close()
+
+
+async def test_many_cascades_share_a_record_and_one_look_at_a_common_block(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world = await TablesOnDisk.open(tmp_path / "meta")
+    changes: list[Change] = []
+    for number in range(1, 51):
+        changes += data_rows(DataId(ident(number)), [block(0), block(number)])
+        cascade = rowkeys.cascade_row(BUCKET, ident(number), rowkeys.CascadeKind.DATA)
+        changes.append(Update(cascade, CONFIRMED))
+    await world.tables.write(changes)
+    latest, read = world.tables.latest(), list[bytes]()
+    with_prefix, commits = latest.with_prefix, world.tables.durable().commits
+    monkeypatch.setattr(latest, "with_prefix", lambda key: read.append(key) or with_prefix(key))
+    before = commits.records
+    await to_the_end(CascadeWorker(world.tables, BlockLeases(), world.clock))
+    assert commits.records == before + 1
+    assert read == sorted(rowkeys.block_refs_prefix(block(number)) for number in range(51))
+    assert len(await world.rows(Table.RESYNC)) == 51 and not await world.rows(Table.CASCADE)
     await world.close()
