@@ -503,7 +503,8 @@ async def _blocks_of(
             raise ContentGone(SOURCE_CHANGED) from error
 
     runs = [(data, size) for data, size in await _runs_of(storage, bucket, version) if size]
-    if version.size > PUT_BYTES_MAX:  # Its block lists may not fit in memory.
+    # The block lists of a larger version may not fit in memory.
+    if len(runs) == 1 or version.size > PUT_BYTES_MAX:
         try:
             for data, size in runs:
                 async for span in data_spans(storage, bucket, data, overhead, 0, size):

@@ -39,6 +39,7 @@ from garage_lite.core.cluster.block.service import (
 )
 from garage_lite.core.cluster.block.staging import StagedBatch
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.batching import Batcher
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, retry_on_new_layout
 from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
@@ -47,6 +48,7 @@ from garage_lite.core.errors import (
     DiskNotResponding,
     DiskSlow,
     DiskUnavailable,
+    GarageLiteError,
     StorageFailed,
     Unavailable,
 )
@@ -75,6 +77,9 @@ T_co = TypeVar("T_co", covariant=True)
 _CLOSE_SECONDS: Final = 5.0
 _PUTS_AGAIN_MAX: Final = 2
 """Staged blocks that are read back and put again at once. No upload has reserved their memory."""
+_BATCHED_BLOCKS_MAX: Final = 8
+_BATCHED_COPIES_MAX: Final = 64
+"""Copies of up to `_BATCHED_BLOCKS_MAX` blocks whose references are written together."""
 
 
 _Fetch = Callable[[BlockHash], Coroutine[Any, Any, T]]
@@ -102,6 +107,7 @@ class BlockCoordinator:
         self._supports = supports
         self._commits = TaskSet(partial(log.error, "a commit of blocks failed: %r"))
         self._putting_again = asyncio.Semaphore(_PUTS_AGAIN_MAX)
+        self._reference_batches = Batcher(self._add_batch, _BATCHED_COPIES_MAX, idle_iterations=2)
         self.throttle = Throttle(store.clock)
         """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
@@ -346,10 +352,34 @@ class BlockCoordinator:
         this node is the only owner, it takes each block's lock after writing the rows. A deletion
         in progress has finished by then, and a later one counts the new references. For
         `over_limit`, see `Tables.write`.
+
+        Concurrent calls with few blocks share their records and messages.
         """
+        missing = None
+        if len(blocks) <= _BATCHED_BLOCKS_MAX:
+            missing = await self._reference_batches.join(over_limit, rows)
+        if missing is None:
+            missing = await self._add_references(rows, over_limit)
+        return [block for block in dict.fromkeys(blocks) if block in missing]
+
+    async def _add_batch(
+        self, over_limit: bool, batch: list[Sequence[Update]]
+    ) -> list[BlockHash] | None:
+        try:
+            return await self._add_references([row for rows in batch for row in rows], over_limit)
+        except GarageLiteError:
+            if len(batch) == 1:
+                raise
+            return None  # Each caller writes alone, and gets its own error.
+
+    async def _add_references(self, rows: Sequence[Update], over_limit: bool) -> list[BlockHash]:
+        """The references are handled in key order, which is also that of the blocks' locations."""
+        rows = sorted(rows)
+        await self.store.replica.preload_references(rows)
         if self.store.tables.single_node:
             await self.store.tables.write(rows, over_limit=over_limit)
-            return [block for block in dict.fromkeys(blocks) if not await self._has(block)]
+            keys = (row.key for row in rows if table_of(row.key) == Table.BLOCK_REF)
+            return await self.service.unconfirmed(map(block_of, keys))
         references, others = _split_references(rows)
         missing, _ = await gather_or_cancel(
             (
@@ -370,10 +400,6 @@ class BlockCoordinator:
         await self.service.close()
         await self.fetcher.close()
         await self.leases.close()
-
-    async def _has(self, block: BlockHash) -> bool:
-        async with self.store.locks.hold(block):
-            return bool(await self.store.files.confirm(block))
 
     async def _write(self, rows: Sequence[Update], over_limit: bool = False) -> None:
         if rows:

@@ -41,7 +41,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -82,6 +82,7 @@ from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import IncomingStream, RpcReply, RpcRequest, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
+from garage_lite.core.tasks import TimeSlice
 
 if TYPE_CHECKING:
     from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
@@ -306,19 +307,29 @@ class BlockService:
         store = self._store
         now_us = store.clock.now_us()
         rows = [*self._rows(references), *companions]
-        for block in {reference.block for reference in references}:
+        await store.replica.preload_references(rows)
+        blocks, time_slice = sorted({reference.block for reference in references}), TimeSlice()
+        for block in blocks:
+            await time_slice.wait()
             if not store.is_known_present(block):
                 stays = self._layout.node in self._layout.lookup.block_writers(partition_of(block))
                 due_us = now_us + (ARRIVAL_US if stays else FORMER_OWNER_DELAY_US)
                 rows += [Update(*row) for row in fetch_rows or resync_rows(block, due_us)]
         await self._write(rows, over_limit)
-        here = {}
-        for reference in references:
+        missing = await self.unconfirmed(blocks)
+        return [reference.block not in missing for reference in references]
+
+    async def unconfirmed(self, blocks: Iterable[BlockHash]) -> list[BlockHash]:
+        """Return those of the blocks, which have new references, that this node may not have."""
+        store, time_slice, missing = self._store, TimeSlice(), []
+        for block in dict.fromkeys(blocks):
+            await time_slice.wait()
             # Once the lock is held, any earlier deletion has finished. A later one counts the new
             # rows.
-            async with store.locks.hold(reference.block):
-                here[reference.block] = bool(await store.files.confirm(reference.block))
-        return [here[reference.block] for reference in references]
+            async with store.locks.hold(block):
+                if not await store.files.confirm(block):
+                    missing.append(block)
+        return missing
 
     def _rows(self, references: Sequence[ReferenceRow]) -> list[Update]:
         due_us = self._store.clock.now_us() + PENDING_LEASE_MS * 1000

@@ -1,7 +1,7 @@
 """Collects the small operations that begin in one event loop iteration, and runs them as one.
 
-No operation waits for a later one, and none joins a batch that has begun. Everything that a batch
-reads is therefore read after each of its operations was called. This module must not know what the
+No operation waits for a timer, and none joins a batch that has begun. Everything that a batch reads
+is therefore read after each of its operations was called. This module must not know what the
 operations are.
 """
 
@@ -26,9 +26,17 @@ Result = TypeVar("Result")
 class Batcher(Generic[Key, Item, Result]):
     """Forms batches of the items that have the same key."""
 
-    def __init__(self, run: Callable[[Key, list[Item]], Awaitable[Result | None]]) -> None:
-        """`run` handles a batch, or returns None if each item must be handled on its own."""
-        self._run = run
+    def __init__(
+        self,
+        run: Callable[[Key, list[Item]], Awaitable[Result | None]],
+        size_max: int = BATCH_SIZE_MAX,
+        idle_iterations: int = 0,
+    ) -> None:
+        """`run` handles a batch, or returns None if each item must be handled on its own.
+
+        A batch stays open until no item has joined it for `idle_iterations` of the event loop.
+        """
+        self._run, self._size_max, self._idle_iterations = run, size_max, idle_iterations
         self._open: dict[Key, tuple[dict[asyncio.Future[Result | None], Item], asyncio.Task[None]]]
         self._open = {}
         self._tasks = TaskSet()
@@ -39,7 +47,7 @@ class Batcher(Generic[Key, Item, Result]):
         Return None if there are too many batches. A batch is cancelled with its last caller.
         """
         batch = self._open.get(key)
-        if batch is None or len(batch[0]) >= BATCH_SIZE_MAX:
+        if batch is None or len(batch[0]) >= self._size_max:
             if len(self._tasks) >= BATCHES_MAX:
                 return None
             items: dict[asyncio.Future[Result | None], Item] = {}
@@ -56,6 +64,10 @@ class Batcher(Generic[Key, Item, Result]):
             raise
 
     async def _run_batch(self, key: Key, items: dict[asyncio.Future[Result | None], Item]) -> None:
+        size = 0
+        while self._idle_iterations and size < (size := len(items)):
+            for _ in range(self._idle_iterations):
+                await asyncio.sleep(0)
         self._open.pop(key, None)
         try:
             result = await self._run(key, list(items.values()))

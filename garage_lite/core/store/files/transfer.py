@@ -21,7 +21,7 @@ from functools import cached_property
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchKey, ObjectLocked, PreconditionFailed
-from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.limits import KEY_BYTES_MAX, KIB
 from garage_lite.core.model.access.actions import DELETE_VERSION, LIST_VERSIONS
 from garage_lite.core.model.access.conditions import IF_NONE_MATCH
 from garage_lite.core.model.access.facts import ACL
@@ -38,8 +38,10 @@ from garage_lite.core.store.objects.requests import ANY, WriteCondition, check_w
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.core.store.restore_plan import restored_acl
 from garage_lite.core.store.versions.rename import check_rename, rename
+from garage_lite.core.store.versions.rename_batch import RenameBatches
 from garage_lite.core.store.versions.rename_plan import BOTTOM, RenameRefused, RenameRequest
 
+_SMALL_BYTES: Final = 64 * KIB
 _CHANGES_VERSION: Final = (
     "s3:PutObjectVersionTagging",
     "s3:DeleteObjectVersionTagging",
@@ -171,15 +173,14 @@ class Transfers(Scope):
         history follows, and the result is None. Repeating an interrupted rename finishes it.
         `copied` is a version that an interrupted move has copied already.
         """
-        version = await self._movable(key, target, new_key, replace, deleted)
         if target.bucket.id == self.bucket.id:
             with suppress(_HistoryStays), _as_reason():
-                renamed = await rename(
-                    self.store.objects.storage, self._rename(key, new_key, replace)
-                )
+                request = await self._rename(key, new_key, replace, deleted)
+                renamed = await rename(self.store.objects.storage, request, self._batches)
                 if not renamed.is_complete:
                     raise NotTransferred(Reason.KEPT)
                 return renamed.version.size if renamed.version.has_data else None
+        version = await self._movable(key, target, new_key, replace, deleted)
         if version is None:
             return None
         self._check_current(version)
@@ -201,11 +202,12 @@ class Transfers(Scope):
 
         Return True if the move is a rename, and False if the file's versions would stay behind.
         """
-        version = await self._movable(key, target, new_key, replace, deleted)
         if target.bucket.id == self.bucket.id:
             with suppress(_HistoryStays), _as_reason():
-                await check_rename(self.store.objects.storage, self._rename(key, new_key, replace))
+                request = await self._rename(key, new_key, replace, deleted)
+                await check_rename(self.store.objects.storage, request)
                 return True
+        version = await self._movable(key, target, new_key, replace, deleted)
         if version is not None:
             self._check_current(version)
             is_merged = key.endswith(b"/") and not version.size
@@ -238,8 +240,12 @@ class Transfers(Scope):
         except ObjectLocked as error:
             raise NotTransferred(Reason.LOCKED) from error
 
-    def _rename(self, key: bytes, new_key: bytes, replace: bool) -> RenameRequest:
+    async def _rename(
+        self, key: bytes, new_key: bytes, replace: bool, deleted: bool
+    ) -> RenameRequest:
         rights = self.rights
+        if not (deleted and rights.is_administrator):  # Otherwise the rename makes all checks.
+            await self._movable(key, self, new_key, replace, deleted)
 
         def authorize(version: ObjectVersion, is_newest: bool) -> None:
             stored = version if version.has_data else None
@@ -283,8 +289,12 @@ class Transfers(Scope):
         raise not_yours()
 
     @cached_property
+    def _batches(self) -> RenameBatches:
+        return RenameBatches(self.store.objects.storage)
+
+    @cached_property
     def _rewriting(self) -> asyncio.Lock:
-        """An encrypted copy passes through memory, so only one runs at a time."""
+        """An encrypted copy passes through memory, so only one large one runs at a time."""
         return asyncio.Lock()
 
     async def _copy(
@@ -320,7 +330,9 @@ class Transfers(Scope):
         )
         rewrites = is_encrypted or encrypts_by_default(target.bucket)
         try:
-            async with self._rewriting if rewrites else nullcontext():
+            async with (
+                self._rewriting if rewrites and version.size > _SMALL_BYTES else nullcontext()
+            ):
                 await self.store.copies.copy_object(request)
         except NoSuchKey as error:
             raise NotTransferred(Reason.GONE) from error

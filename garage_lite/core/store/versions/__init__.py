@@ -5,6 +5,7 @@ returns a position from which the caller can continue, so the node keeps no stat
     deleted    finds deleted objects
     deletions  groups deleted objects into the rows of the bin
     recovery   makes an earlier version of one key current
-    rename     gives a key and all its versions a new name; rename_plan decides, rename_copy stores
+    rename     gives a key and all its versions a new name; rename_plan decides, rename_copy stores,
+               and rename_batch moves many short histories at once
     emptying   removes all versions, delete markers and unfinished uploads
 """

@@ -7,6 +7,7 @@
 A version is removed only after its copy is durable, so an interruption loses nothing, and neither
 name ever shows an old version as current. Each copy names its origin. From that, the next rename of
 the same two keys finds what was copied, and continues. `rename_plan.py` makes the decisions.
+On a single node, `rename_batch.py` does all three steps in one record if the history is short.
 
 A write to the new name during a rename is ordered above all copies. A write to the old name follows
 the others if it arrives before their removal, and is otherwise a new object under the old name.
@@ -59,8 +60,10 @@ from garage_lite.core.store.objects.lock.changes import check_removable, remove_
 from garage_lite.core.store.objects.thumbnails import copy_thumbnail
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions import rename_plan as plan
+from garage_lite.core.store.versions.rename_batch import RenameBatches, Snapshot
 from garage_lite.core.store.versions.rename_copy import Place, VersionCopy, turn
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
+from garage_lite.core.table import version_history
 from garage_lite.core.table.schema import bounded_parts, row_bytes
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.wire.features import Feature
@@ -94,6 +97,8 @@ class _Survey:
     """The newest version to move."""
     there: list[ObjectVersion]
     """The new name's current version or delete marker, and its null version."""
+    read: Sequence[Snapshot]
+    """The newest rows of the old name and of the new one."""
     copies: dict[VersionId, ObjectVersion] = field(default_factory=dict)
     """The copies that an interrupted rename has left, by the id of their origin."""
     lowest: VersionTimestamp = plan.BOTTOM
@@ -111,18 +116,21 @@ async def check_rename(storage: Storage, request: RenameRequest) -> None:
     await _Rename(storage, request).survey()
 
 
-async def rename(storage: Storage, request: RenameRequest) -> Renamed:
+async def rename(
+    storage: Storage, request: RenameRequest, batches: RenameBatches | None = None
+) -> Renamed:
     """Give all versions and delete markers of a key the new name. They are durable on return.
 
     The errors of `check_rename` leave both keys unchanged, unless their cause arose during the
     rename. After that or any other error, such as DiskFull, every version exists under at least
     one of the names, and the same request finishes the rename.
 
-    Renames on one node that have a key in common take turns. Others share their syncs.
+    Renames on one node that have a key in common take turns. Others share their syncs, and
+    those with the same `batches` may share a record.
     """
     prefixes = [object_prefix(request.bucket.id, key) for key in (request.source, request.target)]
     async with turn(storage, prefixes):
-        return await _Rename(storage, request).run()
+        return await _Rename(storage, request).run(batches)
 
 
 class _Rename:
@@ -137,8 +145,8 @@ class _Rename:
         self._has_newer = False
         """Whether the old name was written to during the last pass."""
 
-    async def run(self) -> Renamed:
-        self._moved = await self._pass()
+    async def run(self, batches: RenameBatches | None) -> Renamed:
+        self._moved = await self._pass(batches)
         for _ in range(_FOLLOWED_MAX):
             if not self._has_newer:
                 break
@@ -149,10 +157,15 @@ class _Rename:
                 return Renamed(self._moved, is_gone)
         return Renamed(self._moved, not self._has_newer)
 
-    async def _pass(self) -> ObjectVersion:
+    async def _pass(self, batches: RenameBatches | None = None) -> ObjectVersion:
         """Move the versions that the old name has now, and return the copy of the newest."""
         for _ in range(_ATTEMPTS_MAX):
             survey = await self.survey()
+            if batches is not None and batches.accepts(self._request.bucket, *survey.read):
+                if copy := await batches.rename(self._request, *survey.read):
+                    return copy
+                batches = None
+                continue
             try:
                 copy = survey.copies.get(survey.head.id) or await self._copy_head(survey)
             except VersioningChanged:
@@ -175,20 +188,21 @@ class _Rename:
             raise RenameRefused(Obstacle.TOO_LONG)
         check_addressable(request.bucket, request.target)
         # Unlike a scan, these reads decide the conditional writes that are in doubt.
-        here, there = await self._tables.active.read_each(self._alive, (self._source, self._target))
-        newest = await self._checked_versions() if plan.visible(here) else []
+        read = await self._tables.active.read_each(self._snapshot, (self._source, self._target))
+        here, there = read[0], read[1].alive
+        newest = await self._checked_versions(here.versions) if plan.visible(here.alive) else []
         if not newest:
             raise RenameRefused(Obstacle.GONE)
-        survey = _Survey(newest[0], there)
+        survey = _Survey(newest[0], there, read)
         if (current := plan.visible(there)) is not None:
             await self._survey_target(survey, newest, current)
         return survey
 
-    async def _checked_versions(self) -> list[ObjectVersion]:
+    async def _checked_versions(self, top: Versions) -> list[ObjectVersion]:
         """Check all versions of the old name, and return the newest ones."""
         request = self._request
         newest: list[ObjectVersion] = []
-        async with aclosing(self._history(self._source)) as history:
+        async with aclosing(self._history(self._source, top)) as history:
             async for version, is_live in history:
                 if not is_live:
                     continue
@@ -247,21 +261,32 @@ class _Rename:
     def _keeps_versions(self) -> bool:
         return self._request.bucket.versioning.value != Versioning.OFF
 
-    async def _rows(self, prefix: bytes, named: Sequence[ObjectVersion]) -> list[ObjectVersion]:
+    async def _snapshot(self, prefix: bytes) -> Snapshot:
+        rows = await self._tables.versions(prefix, ())
+        versions = decode_versions(rows)
+        return Snapshot(prefix, rows, versions, live_versions(versions))
+
+    async def _rows(self, prefix: bytes, named: Versions) -> list[ObjectVersion]:
         rows = [object_row(prefix, version.timestamp) for version in named]
         return decode_versions(await self._tables.versions(prefix, rows))
-
-    async def _alive(self, prefix: bytes) -> list[ObjectVersion]:
-        return live_versions(await self._rows(prefix, ()))
 
     async def _is_live(self, prefix: bytes, version: ObjectVersion) -> bool:
         """The read also brings the version to a quorum, after which it cannot be aborted."""
         alive = live_versions(await self._rows(prefix, [version]))
         return any(one.timestamp == version.timestamp for one in alive)
 
-    async def _history(self, prefix: bytes) -> AsyncGenerator[tuple[ObjectVersion, bool], None]:
-        """Yield all rows of a key, newest first, each with whether clients can see it."""
+    async def _history(
+        self, prefix: bytes, top: Versions = ()
+    ) -> AsyncGenerator[tuple[ObjectVersion, bool], None]:
+        """Yield all rows of a key, newest first, each with whether clients can see it.
+
+        `top` are its newest rows, which have just been read. A single node may have no others.
+        """
         live, count = LiveVersionFilter(), 0
+        if self._tables.single_node and 0 < len(top) < version_history.TOP:
+            for version in top:
+                yield version, live.admit(version) and not version.is_tombstone
+            return
         async for keys, values in self._tables.scan(prefix, after_prefix(prefix)):
             for key, value in zip(keys, values, strict=True):
                 version = ObjectVersion.decode(timestamp_of(key), value)

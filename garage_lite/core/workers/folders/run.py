@@ -47,7 +47,14 @@ from garage_lite.core.workers.folders.record import (
     Stop,
     Tally,
 )
-from garage_lite.core.workers.folders.tasks import TASKS, Entry, FolderServices, Outcome, Task
+from garage_lite.core.workers.folders.tasks import (
+    TASKS,
+    Entry,
+    FolderServices,
+    Outcome,
+    Task,
+    for_each,
+)
 from garage_lite.core.workers.runtime.job import Job
 
 log = logging.getLogger(__name__)
@@ -227,13 +234,11 @@ class Run:
     async def _check_page(self) -> None:
         record, task = self.record, self.task
         entries, following = await self._page()
-        results: list[Cost | BaseException] = []
-        for start in range(0, len(entries), task.width):
-            checks = map(task.check, entries[start : start + task.width])
-            results += await asyncio.gather(*checks, return_exceptions=True)
+        results: list[Cost | NotTransferred | GarageLiteError] = []
+        for batch in task.batches(entries):
+            results += await for_each(task.check, batch)
         for result in results:
-            is_expected = isinstance(result, Cost | NotTransferred | GarageLiteError)
-            if isinstance(result, BaseException) and (not is_expected or _is_transient(result)):
+            if isinstance(result, GarageLiteError) and _is_transient(result):
                 raise result
         for entry, result in zip(entries, results, strict=True):
             if isinstance(result, Cost):
@@ -302,8 +307,7 @@ class Run:
                 _SILENT if each.size is None else NotTransferred(Reason.NEWER),
             )
         try:
-            for start in range(0, len(entries), self.task.width):
-                group = entries[start : start + self.task.width]
+            for group in self.task.batches(entries):
                 await self._step(partial(self._handle, group, outcomes))
         except (_Stopped, GarageLiteError):
             self._count(outcomes)

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import takewhile
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.limits import MIB
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.quotas import Growth, check_growth, has_quotas
+from garage_lite.core.model.rowkeys import object_prefix
 from garage_lite.core.store.files.following import Sharing
 from garage_lite.core.store.files.scope import Store
 from garage_lite.core.store.files.selection import Item
@@ -22,9 +25,19 @@ from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions.deleted import DeletedObject, DeletedPosition
+from garage_lite.core.table.version_history import TOP, decode_versions
+from garage_lite.core.tasks import TimeSlice
 from garage_lite.core.workers.folders.record import Cost, Kind, Position, Record
 
+T = TypeVar("T")
+
 PAGE_KEYS: Final = 256
+BATCH_WEIGHT: Final = 512
+"""A batch ends at this sum of `Entry.weight`, which bounds its memory and its duration."""
+_HEAVY: Final = BATCH_WEIGHT // 8
+"""The highest weight. Large files and long histories are handled page by page."""
+_CLUSTER_WEIGHT: Final = BATCH_WEIGHT // 32
+"""The lowest weight in a cluster, where each file needs RPC slots."""
 
 
 class FolderServices(NamedTuple):
@@ -39,6 +52,8 @@ class Entry(NamedTuple):
     """None if the key has no current file."""
     mtime_ms: int = 0
     deleted: DeletedObject | None = None
+    weight: int = 0
+    """An estimate of the rows that a move or copy writes."""
 
 
 Outcome = NotTransferred | GarageLiteError | None
@@ -47,17 +62,29 @@ _Page = tuple[list[Entry], bytes | None]
 """Entries, and the key after which the next page starts."""
 
 
-async def outcome_of(step: Awaitable[object]) -> Outcome:
-    try:
-        await step
-    except (NotTransferred, GarageLiteError) as error:
-        return error
-    return None
+async def for_each(
+    step: Callable[[Entry], Awaitable[T]], entries: Sequence[Entry]
+) -> list[T | NotTransferred | GarageLiteError]:
+    """Take a step for all entries concurrently, so that their writes share syncs."""
+    time_slice = TimeSlice()
+
+    async def outcome_of(entry: Entry) -> T | NotTransferred | GarageLiteError:
+        await time_slice.wait()
+        try:
+            return await step(entry)
+        except (NotTransferred, GarageLiteError) as error:
+            return error
+
+    return await asyncio.gather(*map(outcome_of, entries))
+
+
+def _weight_of(size: int | None) -> int:
+    return 4 + (size or 0) // MIB
 
 
 class Task(ABC):
-    width = 8
-    """The entries that are handled at a time."""
+    width = 64
+    """Maximum entries in a batch."""
 
     def __init__(self, services: FolderServices, record: Record) -> None:
         """Raises NoSuchBucket."""
@@ -99,6 +126,16 @@ class Task(ABC):
             scope = self.files.rights.listable(item.source)
             entries = [one for one in entries if self._is_chosen(one.key) and scope.shows(one.key)]
         return entries, Position(at.item + 1) if after is None else Position(at.item, after)
+
+    def batches(self, entries: Sequence[Entry]) -> Iterator[list[Entry]]:
+        """Split a page into the entries that are handled at a time."""
+        batch, weight = list[Entry](), 0
+        for entry in entries:
+            batch.append(entry)
+            weight += entry.weight
+            if len(batch) == self.width or weight >= BATCH_WEIGHT or entry is entries[-1]:
+                yield batch
+                batch, weight = [], 0
 
     def _is_chosen(self, key: bytes) -> bool:
         return self._chosen.item_of(key) is not None
@@ -170,9 +207,35 @@ class Transfer(Task):
         page = await self.files.store.listing.versions(
             self._request.source, prefix=folder, key_marker=after, limit=PAGE_KEYS
         )
-        newest = (each for each in page.entries if each.is_latest)
-        entries = [Entry(e.key, None if e.is_marker else e.size, e.mtime_ms) for e in newest]
+        weights = Counter({page.next.key: _HEAVY} if page.next else {})  # It may have more.
+        for each in page.entries:
+            weights[each.key] += _weight_of(each.size)
+        entries = [
+            Entry(e.key, None if e.is_marker else e.size, e.mtime_ms, weight=weights[e.key])
+            for e in page.entries
+            if e.is_latest
+        ]
         return entries, None if page.next is None else page.next.key
+
+    async def page(self, at: Position) -> tuple[list[Entry], Position]:
+        entries, following = await super().page(at)
+        least = 0 if self._services.storage.tables.single_node else _CLUSTER_WEIGHT
+        if self._is_move and not self.is_rename and has_quotas(self.target.bucket):
+            least = _HEAVY  # A quota may cover both buckets, and count the batch's files twice.
+        weighed = []
+        for entry in entries:
+            weight = entry.weight or await self._weigh(entry)
+            weighed.append(entry._replace(weight=min(max(least, weight), _HEAVY)))
+        return weighed, following
+
+    async def _weigh(self, entry: Entry) -> int:
+        if not self.is_rename:
+            return _weight_of(entry.size)
+        prefix = object_prefix(self._request.source, entry.key)
+        rows = await self._services.storage.tables.active.versions_if_local(prefix)
+        if rows is None or len(rows) >= TOP:
+            return _HEAVY
+        return sum(_weight_of(version.size) for version in decode_versions(rows))
 
     def _new_key(self, entry: Entry) -> bytes:
         new_key = self._chosen.target_of(entry.key)
@@ -204,7 +267,7 @@ class Transfer(Task):
         return Cost(size, int(there is None and not self.is_rename), stays)
 
     async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
-        return await asyncio.gather(*(outcome_of(self._act(one, is_repeat)) for one in entries))
+        return await for_each(lambda entry: self._act(entry, is_repeat), entries)
 
     async def _act(self, entry: Entry, is_repeat: bool) -> None:
         new_key = self._new_key(entry)
@@ -241,8 +304,6 @@ class Transfer(Task):
 
 
 class Deletion(Task):
-    width = 64
-
     async def _authorize(self, item: Item) -> None:
         await self.files.authorize(self.files.rights.facts("DeleteObject", item.source))
 
@@ -260,8 +321,6 @@ class Deletion(Task):
 
 
 class Restoring(Task):
-    width = 64
-
     async def authorize(self, item: Item) -> None:
         """A row of the bin can be a folder above those that a member was given."""
         self.files.rights.listable(item.source, LIST_VERSIONS)
