@@ -26,6 +26,7 @@ from garage_lite.core.disk.growth import (
     is_deletion,
     removed_versions,
 )
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.range_reads import RangeReads
@@ -182,7 +183,7 @@ class Replica:
         with suppress(NodeError):  # The write meets the error again if it needs the row.
             for key in sorted(row.key for row in rows if row.key[TABLE_AT] == Table.BLOCK_REF):
                 await time_slice.wait()
-                self._store.get(key)
+                await read_off_loop(self._store.get, key)
 
     def _drop(self, tombstones: Sequence[bytes], now_ms: int) -> list[asyncio.Future[None]]:
         """Drop tombstones before they are flushed, or else leave them to their worker."""

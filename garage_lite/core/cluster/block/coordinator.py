@@ -107,7 +107,7 @@ class BlockCoordinator:
         self._supports = supports
         self._commits = TaskSet(partial(log.error, "a commit of blocks failed: %r"))
         self._putting_again = asyncio.Semaphore(_PUTS_AGAIN_MAX)
-        self._reference_batches = Batcher(self._add_batch, _BATCHED_COPIES_MAX, idle_iterations=2)
+        self._reference_batches = Batcher(self._add_batch, _BATCHED_COPIES_MAX, self._preload)
         self.throttle = Throttle(store.clock)
         """The rate limiter for all background block traffic. Its rate is set externally."""
         self.service = BlockService(store, layout, self.throttle)
@@ -359,8 +359,12 @@ class BlockCoordinator:
         if len(blocks) <= _BATCHED_BLOCKS_MAX:
             missing = await self._reference_batches.join(over_limit, rows)
         if missing is None:
+            await self._preload([rows])
             missing = await self._add_references(rows, over_limit)
         return [block for block in dict.fromkeys(blocks) if block in missing]
+
+    async def _preload(self, batch: list[Sequence[Update]]) -> None:
+        await self.store.replica.preload_references(row for rows in batch for row in rows)
 
     async def _add_batch(
         self, over_limit: bool, batch: list[Sequence[Update]]
@@ -375,7 +379,6 @@ class BlockCoordinator:
     async def _add_references(self, rows: Sequence[Update], over_limit: bool) -> list[BlockHash]:
         """The references are handled in key order, which is also that of the blocks' locations."""
         rows = sorted(rows)
-        await self.store.replica.preload_references(rows)
         if self.store.tables.single_node:
             await self.store.tables.write(rows, over_limit=over_limit)
             keys = (row.key for row in rows if table_of(row.key) == Table.BLOCK_REF)

@@ -17,6 +17,8 @@ BATCH_SIZE_MAX: Final = 32
 BATCHES_MAX: Final = 16
 """Maximum batches in flight. A batch keeps the operations of clients that have disconnected, so
 these could pile up behind a stalled disk. Beyond this limit each operation runs on its own."""
+_IDLE_ITERATIONS: Final = 2
+"""Operations that share a `TimeSlice` arrive this many event loop iterations apart."""
 
 Key = TypeVar("Key", bound=Hashable)
 Item = TypeVar("Item")
@@ -30,13 +32,14 @@ class Batcher(Generic[Key, Item, Result]):
         self,
         run: Callable[[Key, list[Item]], Awaitable[Result | None]],
         size_max: int = BATCH_SIZE_MAX,
-        idle_iterations: int = 0,
+        preload: Callable[[list[Item]], Awaitable[None]] | None = None,
     ) -> None:
         """`run` handles a batch, or returns None if each item must be handled on its own.
 
-        A batch stays open until no item has joined it for `idle_iterations` of the event loop.
+        `preload` reads ahead for the items that have joined, and the batch stays open while more
+        do. On a cold disk they arrive one seek apart.
         """
-        self._run, self._size_max, self._idle_iterations = run, size_max, idle_iterations
+        self._run, self._size_max, self._preload = run, size_max, preload
         self._open: dict[Key, tuple[dict[asyncio.Future[Result | None], Item], asyncio.Task[None]]]
         self._open = {}
         self._tasks = TaskSet()
@@ -64,12 +67,16 @@ class Batcher(Generic[Key, Item, Result]):
             raise
 
     async def _run_batch(self, key: Key, items: dict[asyncio.Future[Result | None], Item]) -> None:
-        size = 0
-        while self._idle_iterations and size < (size := len(items)):
-            for _ in range(self._idle_iterations):
-                await asyncio.sleep(0)
-        self._open.pop(key, None)
         try:
+            try:
+                size = 0
+                while self._preload is not None and size < len(items):
+                    joined, size = list(items.values())[size:], len(items)
+                    await self._preload(joined)
+                    for _ in range(_IDLE_ITERATIONS):
+                        await asyncio.sleep(0)
+            finally:
+                self._open.pop(key, None)
             result = await self._run(key, list(items.values()))
         except Exception as error:
             for outcome in items:

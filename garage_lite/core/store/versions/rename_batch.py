@@ -76,7 +76,7 @@ class _Planned(NamedTuple):
 class RenameBatches:
     def __init__(self, storage: Storage) -> None:
         self._storage, self._tables = storage, storage.tables
-        self._batcher = Batcher(self._write_batch, _RENAMES_MAX, idle_iterations=2)
+        self._batcher = Batcher(self._write_batch, _RENAMES_MAX, self._preload)
 
     def accepts(self, bucket: Bucket, source: Snapshot, target: Snapshot) -> bool:
         """Return whether a history is short, and has a new name that no other history has."""
@@ -160,9 +160,11 @@ class RenameBatches:
             raise ContentGone
         return block_rows(bucket, DataId(data), page, size)
 
+    async def _preload(self, batch: list[_Planned]) -> None:
+        await self._tables.replica.preload_references(row for each in batch for row in each.rows)
+
     async def _write_batch(self, checks: Checks, batch: list[_Planned]) -> set[bytes]:
         """Return the object prefixes of the old names that were moved."""
-        await self._tables.replica.preload_references(row for each in batch for row in each.rows)
         written: set[bytes] = set()
         for part in bounded_parts(batch, lambda e: _DERIVED_FACTOR * sum(map(row_bytes, e.rows))):
             with suppress(*_DECLINED):

@@ -101,6 +101,7 @@ class TombstoneGcWorker:
         due = await self._due()
         if not due:
             return await self._queue_unqueued()
+        await self._tables.replica.preload_references(Removal(row_of(key)) for key, _ in due)
         if self._tables.single_node:
             changes: list[Change] = [done(queue_key) for queue_key, _ in due]
             changes += [

@@ -6,6 +6,8 @@ from collections import Counter
 
 import pytest
 
+from garage_lite.core.cluster.table import single_node as single_node_tables
+from garage_lite.core.disk import replica
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
 from garage_lite.core.model import rowkeys
@@ -52,16 +54,28 @@ async def cleaned_up(h):
     return Counter(rowkeys.block_of(key) for key, v in references if not BlockRef.decode(v).deleted)
 
 
+def seek_for_each_read(monkeypatch):
+    """Let each lookup wait for its turn on a disk that needs 10 ms."""
+    disk = asyncio.Lock()
+
+    async def read_off_loop(read, *arguments):
+        async with disk:
+            await asyncio.sleep(0.01)
+        return read(*arguments)
+
+    for module in (replica, single_node_tables):
+        monkeypatch.setattr(module, "read_off_loop", read_off_loop)
+
+
 def records(h, monkeypatch):
     """Return a list that receives the changes of each WAL record."""
-    replica, found = h.node.tables.replica, []
-    commit = replica._commit
+    commit, found = h.node.tables.replica._commit, []
 
     def noted(changes, *others):
         found.append(list(changes))
         return commit(changes, *others)
 
-    monkeypatch.setattr(replica, "_commit", noted)
+    monkeypatch.setattr(h.node.tables.replica, "_commit", noted)
     return found
 
 
@@ -71,7 +85,7 @@ def records(h, monkeypatch):
         pytest.param("rename", marks=medium),
         *(
             pytest.param(each, marks=slow)
-            for each in ("inline", "encrypted", "replace", "away", "copy", "delete")
+            for each in ("cold", "inline", "encrypted", "replace", "away", "copy", "delete")
         ),
     ],
 )
@@ -82,6 +96,8 @@ def test_ten_files_share_a_sync_and_references_are_sorted(case, monkeypatch):
             keys = await put_files(h, 128, size, sse_s3=case == "encrypted")
             if case == "replace":
                 await put_files(h, 128, folder=b"b/")
+            if case == "cold":
+                seek_for_each_read(monkeypatch)
             written, syncs, write = records(h, monkeypatch), [], wal.write
             monkeypatch.setattr(wal, "write", lambda entries: syncs.append(1) or write(entries))
             kind, to = case if case in ("copy", "delete") else "move", case == "away" and BUCKET
