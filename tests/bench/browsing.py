@@ -50,6 +50,7 @@ def screens(node: Household, console: Console, has_index: bool) -> None:
 
     def show(name: str, route: str, **query: object) -> None:
         found: list[dict] = []
+        query["screen"] = 1
         cpu = cpu_of(node, lambda: found.extend(stretches(console, base + route, **query)), repeats)
         read = sum(each["read"] for each in found) // repeats
         each = cpu / node.count * 1e6

@@ -2,6 +2,7 @@
 
 import io
 import os
+import re
 import struct
 import zipfile
 import zlib
@@ -67,12 +68,40 @@ def test_sort_search_and_download_a_selection(page, node, client):
         assert found.namelist() == [f"sorted/{hostile}", "sorted/trip/IMG_1.jpg"]
     page.get_by_role("searchbox").fill("mg_")
     expect(names).to_have_text(["trip/IMG_1.jpg"])
-    endless = {"entries": [], "limit": 1000, "found": 0, "read": 100_000, "next": "more"}
-    page.route("**/sorted?*", lambda route: route.fulfill(json=endless))
-    page.get_by_role("searchbox").fill("rare")
-    expect(page.get_by_text("The search stopped after 200,000 files")).to_be_visible()
-    page.get_by_role("button", name="Search further").click()
-    expect(page.get_by_text("The search stopped after 800,000 files")).to_be_visible()
+
+
+def test_a_search_shows_its_results_as_it_goes_and_does_not_give_up(page, node, client):
+    def stretch(name, following, **more):
+        entry = {
+            "key": name,
+            "size": 1,
+            "modified": 0,
+            "rank": name,
+            "content": "",
+            "thumbnail": None,
+        }
+        return {
+            "entries": [entry],
+            "limit": 200,
+            "found": 1,
+            "read": 400_000,
+            "next": following,
+            **more,
+        }
+
+    open_with(page, node, client, "searched", {"a": b""})
+    names, held = page.locator(".name-cell"), []
+    expect(names).to_have_text(["a"])
+    answers = [stretch("gone", "1"), stretch("m", "2", restarted=True), stretch("c", "3")]
+    page.route(
+        "**/sorted?*", lambda r: r.fulfill(json=answers.pop(0)) if answers else held.append(r)
+    )
+    with page.expect_request("**/sorted?*from=3"):
+        page.get_by_role("searchbox").fill("rare")
+    expect(page.get_by_text("Searching… 800,000 files checked")).to_be_visible()
+    expect(names).to_have_text(["c", "m"])
+    held[0].fulfill(json=stretch("z", None))
+    expect(names).to_have_text(["c", "m", "z"])
 
 
 def test_grid_and_previews(page, node, client):
@@ -234,10 +263,22 @@ def test_ticked_files_are_restored_with_one_audit_entry(page, node, client):
     assert sum(each["details"].get("variant") == "restore" for each in entries) == 1
 
 
-def test_counting_a_folder_is_bounded(page, node, client):
-    files = {f"wide/{n}/file": b"1" for n in range(25)} | {"small/": b"", "small/a/b": b"1"}
-    open_with(page, node, client, "counted", files)
-    expect(page.locator(".folder-size .soft")).to_have_text(["1 file", "≥ 19 files"])
+def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
+    files = {f"wide/{n}/file": bytes(1000) for n in range(25)} | {"small/": b"", "small/a/b": b"1"}
+    at = open_with(page, node, client, "counted", files)
+    expect(page.locator(".folder-size .soft")).to_have_text(["1 file", "25 files"])
+    node.asked("SetBucketVersioning", {"bucketId": at.rpartition("/")[2], "enabled": True})
+    client.ask("PUT", f"{at}/content", bytes(4000), key="wide/0/file")
+    client.ask("POST", f"{at}/delete", {"keys": ["wide/1/file", "wide/2/file"]})
+    page.reload()
+    wide, besides = (
+        page.locator(".folder-size").last,
+        "2 kB of deleted files and 1 kB of old versions",
+    )
+    expect(wide.locator("span")).to_have_text(["26 kB", "23 files", "+ 3 kB deleted or old"])
+    expect(wide).to_have_attribute("title", re.compile(besides.replace(" ", r"\s")))
+    expect(page.locator(".bucket-head")).to_contain_text(f"26 kB (plus {besides})")
+    look(page, "folder-sizes")
 
 
 def test_a_folder_is_not_called_empty_during_an_upload(page, node, client):

@@ -1,6 +1,7 @@
 """Answers queries from this replica's file index (core/table/file_index.py).
 
-    [ENTRIES, [prefix, ...], position, folder, sort, descending, words, after rank, after key]
+    [ENTRIES, [prefix, ...], position, folder, sort, descending, words, after rank, after key,
+     limit]
     [BIN, [prefix, ...], last key, folder, words, deletion | nil, after rank]
     [USAGE, [prefix, ...]]
 
@@ -33,8 +34,6 @@ from garage_lite.core.table import file_index as index
 from garage_lite.core.table.file_index import Row, Usage
 
 ENTRIES, BIN, USAGE = range(3)
-FIRST_ENTRIES_MAX: Final = 200
-"""The entries of a folder's first screen. Each costs a lookup of its object rows."""
 ROWS_MAX: Final = 100_000
 DELETED_ROWS_MAX: Final = 20_000
 """A stretch ends after this many rows. A limit in time would differ between replicas."""
@@ -49,8 +48,9 @@ async def evaluate(replica: Replica, bucket: BucketId, query: list[Any]) -> tupl
     reader = _Reader(replica, bucket)
     try:
         match query:
-            case [0, list() as prefixes, position, folder, sort, descending, words, rank, key, *_]:
-                view = View(folder, Order(sort, descending), Search(words), (rank, key))
+            case [0, list() as prefixes, position, folder, sort, descending, words, *more]:
+                after, limit = tuple(more[:2]), more[2]
+                view = View(folder, Order(sort, descending), Search(words), after, limit)
                 answer = await _Entries(reader, view, position).answer(prefixes)
             case [1, list() as prefixes, last, folder, words, within, rank, *_]:
                 shown = BinView(folder, Search(words), within and Deletion.parse(within))
@@ -114,7 +114,7 @@ class _Entries:
 
     def __init__(self, reader: _Reader, view: View, position: bytes) -> None:
         self._reader, self._view = reader, view
-        self._limit = ENTRIES_MAX if view.after[0] else FIRST_ENTRIES_MAX
+        self._limit = max(1, min(view.limit, ENTRIES_MAX))
         self._best: list[tuple[bytes, bytes, Row]] = []
         """The rank and the key of each candidate, and its entry or a folder's row."""
         self._worst = b"\xff"

@@ -30,6 +30,7 @@ async def indexed_stretch(
 ) -> Stretch | None:
     """Return the stretch of a sorted or searched folder that begins at the position `at`."""
     query = [ENTRIES, prefixes, at, view.folder, *view.order, view.search.query, *view.after]
+    query.append(view.limit)
     if listing.index is None or not (
         answers := await listing.index.ask(bucket, query, build=build)
     ):

@@ -48,6 +48,8 @@ class View:
     """If it has words, subfolders are searched too."""
     after: tuple[bytes, bytes] = (b"", b"")
     """The rank and key of the last entry that the browser already has."""
+    limit: int = ENTRIES_MAX
+    """The entries to take from the file index. Each costs a lookup of its object rows."""
 
 
 class Stretch(NamedTuple):

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from garage_lite.core.model.ordering import SORTS, Order, Search
 from garage_lite.core.store.files.listing import START
-from garage_lite.core.store.files.search import Ranked, View
+from garage_lite.core.store.files.search import ENTRIES_MAX, Ranked, View
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
@@ -21,6 +21,7 @@ from garage_lite.web.console.objects.thumbnails import thumbnail_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token
 
+SCREEN_ENTRIES: Final = 200
 _IN_INDEX: Final = "."
 """Begins the token of a position in the file index."""
 
@@ -30,7 +31,8 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
 
     `sort` is one of SORTS, `descending` reverses it, and `search` filters by name. `from` is the
     `next` token of the previous stretch. `afterRank` and `afterName` (relative to the folder) skip
-    the entries up to that one. `asIs` keeps a bucket without a file index from getting one.
+    the entries up to that one. With `screen`, SCREEN_ENTRIES are enough. `asIs` keeps a bucket
+    without a file index from getting one.
     """
     files, query = await requested_files(ctx), ctx.request.query
     folder = folder_from(query.get("folder", ""))
@@ -44,7 +46,8 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
         )
     except ValueError as error:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
-    view = View(folder, order, Search(query.get("search", "")), after)
+    limit = SCREEN_ENTRIES if query.get("screen") else ENTRIES_MAX
+    view = View(folder, order, Search(query.get("search", "")), after, limit)
     stretch = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
     return as_json(
         {

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.tier("medium")
 FOLDERS = [b"", b"a/", b"a/b/", b"a//", b"a b/", "Été/".encode(), b"a\0/"]
 NAMES = [b"", b"1", b"01", b"A", b"a", b"a\0", b"x 10.jpg", b"x 9.jpg", "été".encode(), b"n" * 300]
 ORDERS = [Order(*each) for each in itertools.product(SORTS, (False, True))]
-NEWEST = View(b"f/", file_index.NEWEST_FIRST, Search(""))
+NEWEST = View(b"f/", file_index.NEWEST_FIRST, Search(""), limit=200)
 
 
 @pytest.fixture
@@ -48,8 +48,7 @@ async def w(tmp_path):
 def _short_stretches(monkeypatch):
     for name, value in (("CHUNK_ROWS", 3), ("ROWS_MAX", 12), ("DELETED_ROWS_MAX", 5)):
         monkeypatch.setattr(index_answers, name, value)
-    monkeypatch.setattr(index_answers, "FIRST_ENTRIES_MAX", 2)
-    monkeypatch.setattr(index_answers, "ENTRIES_MAX", 7)
+    monkeypatch.setattr(index_answers, "ENTRIES_MAX", 2)
     monkeypatch.setattr(building, "STEP_KEYS", 2)
     monkeypatch.setattr(scan, "PAGE_VERSIONS", 3)
 

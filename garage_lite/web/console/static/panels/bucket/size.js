@@ -20,7 +20,9 @@ export function Size({ bucket }) {
     const { signal } = controller;
     const count = async (left) => {
       // If the count fails, the total stays, and its text says what it includes.
-      const usage = await read("GetBucketVersionUsage", { bucketId: bucket.id }, { signal }).catch(() => null);
+      const usage = await read("GetBucketVersionUsage", { bucketId: bucket.id }, { signal }).catch(
+        () => null,
+      );
       if (!usage || signal.aborted) return;
       if (usage.next) timer = left && setTimeout(count, AGAIN_MS, left - 1);
       else if (usage.currentObjects === bucket.objects && usage.oldBytes <= bucket.bytes)

@@ -18,9 +18,10 @@ async function measure(bucket, folder, signal) {
 }
 
 /** Describe what the bin and old versions take, or return "" if that is nothing or unknown. */
-export function besidesFiles({ oldBytes, deletedBytes = 0 }) {
-  const sizes = { bin: bytes(deletedBytes ?? 0), size: bytes((oldBytes ?? 0) - deletedBytes) };
-  if (!deletedBytes) return oldBytes ? t("versions.plus_old", sizes) : "";
+export function besidesFiles({ oldBytes, deletedBytes }) {
+  if (!oldBytes) return "";
+  const sizes = { bin: bytes(deletedBytes), size: bytes(oldBytes - deletedBytes) };
+  if (!deletedBytes) return t("versions.plus_old", sizes);
   return t(oldBytes > deletedBytes ? "versions.plus_bin_and_old" : "versions.plus_bin", sizes);
 }
 

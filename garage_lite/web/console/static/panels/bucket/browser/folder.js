@@ -21,7 +21,7 @@ const byRank = (a, b) => (a.rank < b.rank ? -1 : a.rank > b.rank ? 1 : 0);
  */
 async function readOnce({ path, query, join }, earlier, signal, report) {
   const last = earlier.at(-1);
-  const after = last && { afterRank: last.rank };
+  const after = last ? { afterRank: last.rank } : { screen: 1 };
   if (last && !join) after.afterName = last.key.slice(query.folder.length);
   const result = { read: 0 };
   let [best, parts, found, limit] = [[], [], 0, Infinity];
