@@ -268,7 +268,7 @@ def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
     at = open_with(page, node, client, "counted", files)
     expect(page.locator(".folder-size .soft")).to_have_text(["1 file", "25 files"])
     node.asked("SetBucketVersioning", {"bucketId": at.rpartition("/")[2], "enabled": True})
-    client.ask("PUT", f"{at}/content", bytes(4000), key="wide/0/file")
+    assert client.call("PUT", f"{at}/content", bytes(4000), key="wide/0/file").status == 200
     client.ask("POST", f"{at}/delete", {"keys": ["wide/1/file", "wide/2/file"]})
     page.reload()
     wide, besides = (

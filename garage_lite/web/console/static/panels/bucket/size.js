@@ -35,6 +35,7 @@ export function Size({ bucket }) {
     };
   }, [state]);
   const usage = !mayHaveOld ? { oldBytes: 0 } : counted.state === state ? counted.usage : null;
-  return html`<p class="soft">${t(usage ? "bucket.holds" : "versions.holds", { n: bucket.objects, size: bytes(bucket.bytes - (usage?.oldBytes ?? 0)) })}
+  const current = { n: bucket.objects, size: bytes(bucket.bytes - (usage?.oldBytes ?? 0)) };
+  return html`<p class="soft">${t(usage ? "bucket.holds" : "versions.holds", current)}
     ${usage?.oldBytes > 0 && ` ${besidesFiles(usage)}`}</p>`;
 }

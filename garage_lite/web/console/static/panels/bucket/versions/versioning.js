@@ -25,7 +25,8 @@ export function Versioning({ bucket, reload }) {
     <section class="card stack"><h2>${t("versions.title")}</h2>
       <label class="check"><input type="checkbox" checked=${wanted ?? bucket.versioning === "Enabled"}
           disabled=${wanted !== null || Boolean(bucket.objectLock)} onChange=${(event) => set(event.target.checked)} />
-        <span><strong>${t("versions.keep")}</strong><br /><span class="hint">${t(`versions.is_${state}`)}</span></span></label>
+        <span><strong>${t("versions.keep")}</strong><br />
+          <span class="hint">${t(`versions.is_${state}`)}</span></span></label>
       <${ErrorNotice} error=${error?.failed} reload=${() => set(error.enabled)} />
       ${bucket.versioning && html`<${Usage} bucket=${bucket} /><${Expiry} bucket=${bucket} reload=${reload} />`}
     </section>`;
@@ -81,9 +82,14 @@ function Expiry({ bucket, reload }) {
   );
   const describe = ({ Filter, NoncurrentVersionExpiration }) =>
     describeRule({ Filter, NoncurrentVersionExpiration });
+  const line = (rule) =>
+    html`<p key=${rule.ID}>${t("versions.rule", { rule: describe(rule) })}</p>`;
+  const add = html`<button class="button" onClick=${() => setAdding(true)}>${t("versions.expire")}</button>`;
+  const close = () => setAdding(false);
   return html`
-    ${rules.length ? rules.map((rule) => html`<p key=${rule.ID}>${t("versions.rule", { rule: describe(rule) })}</p>`) : html`<p>${t("versions.no_rule")}</p>`}
-    <div class="actions"><a class="button" href=${to("buckets", bucket.id, "deleted")}>${t("versions.show_deleted")}</a>
-      ${!rules.length && html`<button class="button" onClick=${() => setAdding(true)}>${t("versions.expire")}</button>`}</div>
-    ${adding && html`<${AddRuleDialog} bucket=${bucket} reload=${reload} first="versions" close=${() => setAdding(false)} />`}`;
+    ${rules.length ? rules.map(line) : html`<p>${t("versions.no_rule")}</p>`}
+    <div class="actions">
+      <a class="button" href=${to("buckets", bucket.id, "deleted")}>${t("versions.show_deleted")}</a>
+      ${!rules.length && add}</div>
+    ${adding && html`<${AddRuleDialog} bucket=${bucket} reload=${reload} first="versions" close=${close} />`}`;
 }
