@@ -91,6 +91,9 @@ def measure(node: Household) -> None:
         with node.s3() as s3:
             assert s3.call("GET", BUCKET, query=query).status == 200
 
+    def build_index() -> None:
+        until(lambda: console.get(f"{folder}/size", folder="none/")["isWhole"], 3600, pause=1)
+
     command = [sys.executable, "-m", __spec__.name, "--serve", str(node.directory)]
     node._command = lambda: [*command, "-c", str(node.config)]
     measure_start(node)
@@ -101,6 +104,12 @@ def measure(node: Household) -> None:
         "a year's folders by S3": lambda: list_by_s3("delimiter=%2F&prefix=Photos%2F2020%2F"),
         "the years by S3": lambda: list_by_s3("delimiter=%2F&list-type=2&prefix=Work%2F"),
         "versions by S3": lambda: list_by_s3("delimiter=%2F&prefix=Music%2F&versions="),
+        "building the file index": build_index,
+        "the flat folder by size": lambda: console.get(
+            f"{folder}/sorted", folder=FLAT_FOLDER, sort="size", screen=1
+        ),
+        "a search": lambda: console.get(f"{folder}/sorted", search="invoice", screen=1),
+        "the bin": lambda: console.get(f"{folder}/bin"),
     }.items():
         measure_listing(node, name, listing)
 

@@ -8,7 +8,10 @@ import pytest
 
 from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.lsm import merge
+from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row, in_bucket
+from garage_lite.core.store.files.indexed import indexed_stretch
+from garage_lite.core.store.files.search import View
 from garage_lite.core.table.listing.summary import SummaryRequest
 from garage_lite.core.table.prefix_skip import Delimiter
 from tests.core.blocks_on_disk import noise
@@ -81,6 +84,17 @@ async def test_listings_and_lookups_never_hold_the_loop_during_a_seek(
     assert (await flushed.listing.versions(bucket, delimiter=b"/")).prefixes == FOLDERS
     assert (await flushed.objects.head(bucket, KEYS[7])).size == len(KEYS[7])
     assert disk.seeks >= 20 and disk.stalls == 0
+
+
+async def test_the_file_index_is_built_and_read_without_holding_the_loop(flushed, monkeypatch):
+    bucket, disk = flushed.catalog.resolve("photos").id, ColdDisk(monkeypatch, flushed)
+    indexes, view = flushed.tables.replica.file_indexes, View(b"", Order(), Search("0"))
+    assert await indexes.build_step(bucket)
+    await flushed.metadata.flush()
+    before = disk.seeks
+    found = await indexed_stretch(flushed.listing, bucket, [b""], view, b"", False)
+    assert {each.key for each in found.entries} == {FOLDERS[0], *KEYS}
+    assert disk.seeks >= before + len(KEYS) and disk.stalls == 0
 
 
 @pytest.mark.parametrize("summary", [None, SummaryRequest(False, True, 100)])

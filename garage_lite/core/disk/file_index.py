@@ -10,6 +10,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId
@@ -110,23 +111,26 @@ class FileIndexes:
 
         Raises DiskFull, StorageFailed or Unavailable.
         """
-        if is_empty := not self.position(bucket, self._latest):
+        if is_empty := not await read_off_loop(self.position, bucket, self._latest):
             await self._drop(bucket)  # the rows of an index that is no longer valid
         await self._store.room()
-        # From here to the commit, no other task runs.
+        # No other task runs between reading the rows and the commit.
+        position, changes = await read_off_loop(self._next_keys, bucket, is_empty)
+        if changes is not None:
+            self._positions.pop(bucket, None)
+            await self._store.commit(changes)
+        return position == COMPLETE
+
+    def _next_keys(self, bucket: BucketId, is_empty: bool) -> tuple[bytes, list[Row] | None]:
         position = self.position(bucket, self._latest)
         if position == COMPLETE or not (position or is_empty):
-            return bool(position)
+            return position, None
         changes = IndexChanges(self._latest, bucket)
         position = changes.extend(position, STEP_KEYS, _STEP_BYTES)
         try:
-            rows = changes.rows()
+            return position, [*changes.rows(), (prefix_of(bucket, STATE), self.epoch + position)]
         except StorageFailed as error:
-            await self.discard(bucket, error.message)
-            raise
-        self._positions.pop(bucket, None)
-        await self._store.commit([*rows, (prefix_of(bucket, STATE), self.epoch + position)])
-        return position == COMPLETE
+            return b"", [self._discarded(bucket, error.message)]
 
 
 def _is_too_large(rows: Sequence[Row], derived: Sequence[Row]) -> bool:

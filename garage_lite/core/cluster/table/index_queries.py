@@ -19,7 +19,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.errors import InvalidArgument, NodeError, StorageFailed
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, NodeId, partition_of
 from garage_lite.core.model.counters import Counters
@@ -126,22 +126,25 @@ class IndexQueries:
         raise InvalidArgument("a peer sent a malformed query")
 
     async def _respond(self, bucket: BucketId, query: list[Any], build: bool) -> Any:
-        rows = self._tables.durable()
+        is_ready = partial(read_off_loop, self._is_ready, bucket)
         try:
-            if build and not self._is_ready(bucket):
+            if build and not await is_ready():
                 await self._build(bucket)
-            if not self._is_ready(bucket):
+            if not await is_ready():
                 return None
-            start = in_bucket(Table.UNDECIDED, bucket)
-            keys = (key for batch, _ in rows.scan(start, after_prefix(start)) for key in batch)
-            undecided = [object_prefix_of(object_row_of(k)) for k in islice(keys, _UNDECIDED_MAX)]
+            undecided = await read_off_loop(self._undecided, bucket)
             read, answer = await self._evaluate(bucket, query)
-            return [undecided, read, answer] if self._is_ready(bucket) else None
+            return [undecided, read, answer] if await is_ready() else None
         except StorageFailed as error:
             await self._indexes.discard(bucket, error.message)
             if build:
                 await self._build(bucket)
             return None
+
+    def _undecided(self, bucket: BucketId) -> list[bytes]:
+        start, rows = in_bucket(Table.UNDECIDED, bucket), self._tables.durable()
+        keys = (key for batch, _ in rows.scan(start, after_prefix(start)) for key in batch)
+        return [object_prefix_of(object_row_of(key)) for key in islice(keys, _UNDECIDED_MAX)]
 
     def _is_ready(self, bucket: BucketId) -> bool:
         """Raises Recovering if rows of the bucket may be missing here."""
@@ -162,7 +165,7 @@ class IndexQueries:
 
     async def _run_build(self, bucket: BucketId) -> None:
         """It ends early if room gets short. The next reader has it continue, as after a restart."""
-        step, tables = retries_slow_reads(self._indexes.build_step), self._tables
+        tables = self._tables
         while tables.active.stores(partition_of(bucket)) and not tables.replica.is_nearly_full:
-            if await step(bucket):
+            if await self._indexes.build_step(bucket):
                 return

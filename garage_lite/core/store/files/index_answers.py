@@ -18,7 +18,7 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
-from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BucketId
@@ -86,21 +86,22 @@ class _Reader:
                 yield keys, list(response.rows.values())[:CHUNK_ROWS]
             await asyncio.sleep(0)
 
-    @retries_slow_reads
     async def get(self, rest: bytes) -> bytes | None:
-        return self._replica.durable.get(self.base + rest)
+        return await read_off_loop(self._replica.durable.get, self.base + rest)
 
     async def first_row(self, prefix: bytes) -> Row | None:
         start = self.base + prefix
         response = await self._replica.ranges.read(start, after_prefix(start), None, 1)
         return next(iter(response.rows.items()), None)
 
-    @retries_slow_reads
     async def confirmed(self, name: bytes, row: Row) -> ObjectVersion | None:
         """Return the version that a row stands for, or None if the key has just changed."""
         self._lookups += 1
         if self._lookups % _LOOKUPS_PER_YIELD == 0:
             await asyncio.sleep(0)
+        return await read_off_loop(self._confirmed, name, row)
+
+    def _confirmed(self, name: bytes, row: Row) -> ObjectVersion | None:
         view = self._replica.durable
         rows, _ = index.deciding_rows(view, object_prefix(self._bucket, name), {})
         found = index.indexed(self.base, name, rows)
