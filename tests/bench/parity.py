@@ -4,7 +4,7 @@
 
 Writes rows like those of small objects through flushes and compactions. The CPU time spent on
 parity is counted inside the same run, because two runs differ by more than that. Also times a
-lookup of an absent key with a Bloom filter in memory and with one that is mapped.
+lookup of an absent key with a Bloom filter in memory and with one in its file.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ async def measure(directory: str) -> None:
 
 def time_filters(directory: str) -> None:
     number = int(min(Path(directory).glob("segment-*")).name[-16:], 16)
-    for name, room in (("in memory", 1 << 30), ("mapped and checked", 0)):
+    for name, room in (("in memory", 1 << 30), ("read and checked", 0)):
         sstable = SSTableFile(LocalFiles(), directory, number, filter_room=room)
         runs = timeit.repeat("words[5]", globals={"words": sstable.words}, number=100_000)
         print(f"a word of a filter {name}: {min(runs) * 10:.2f} us")

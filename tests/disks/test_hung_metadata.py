@@ -125,12 +125,12 @@ async def forget_cached_rows(box):
     live._publish(live.manifest)
 
 
-@pytest.mark.parametrize("is_filter_mapped", [False, True])
+@pytest.mark.parametrize("is_filter_in_file", [False, True])
 async def test_an_uncached_read_of_a_hung_disk_fails_and_is_no_damage(
-    host, monkeypatch, is_filter_mapped
+    host, monkeypatch, is_filter_in_file
 ):
     faulty = host.files.disk("/node/meta")
-    if is_filter_mapped:
+    if is_filter_in_file:
         monkeypatch.setattr(live_files, "MEMORY_BLOOM_FILTERS", 0)
     async with hung_node(host) as box:
         await box.put(a=b"first")
@@ -139,9 +139,7 @@ async def test_an_uncached_read_of_a_hung_disk_fails_and_is_no_damage(
         await forget_cached_rows(box)
         live = metadata._live_files
         sstables = list(live.opened.values())
-        assert {isinstance(each.words, CheckedFilter) for each in sstables} == {is_filter_mapped}
-        live._expiry.cancel()
-        live.expire_filter_pages()
+        assert {isinstance(each.words, CheckedFilter) for each in sstables} == {is_filter_in_file}
         faulty.hang()
         head = asyncio.create_task(box.node.objects.head(bucket.id, b"a"))
         await box.stall(faulty)
@@ -149,8 +147,8 @@ async def test_an_uncached_read_of_a_hung_disk_fails_and_is_no_damage(
             await head
         with pytest.raises(DiskNotResponding):
             box.node.state.get("owner")
-        # A filter in memory still rules the key out. A mapped one is not touched.
-        with pytest.raises(DiskNotResponding if is_filter_mapped else NoSuchKey):
+        # A filter in memory still rules the key out. One in its file matches every key.
+        with pytest.raises(DiskNotResponding if is_filter_in_file else NoSuchKey):
             await box.node.objects.head(bucket.id, b"absent")
         faulty.recover()
         await at_rest(box)

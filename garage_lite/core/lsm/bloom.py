@@ -9,6 +9,7 @@ A key is hashed without its table's suffix, so one lookup covers all versions of
 
 from __future__ import annotations
 
+import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
@@ -22,7 +23,6 @@ _STEP: Final = 512
 _SPREAD: Final = 0x9E3779B97F4A7C15
 _WORD: Final = (1 << 64) - 1
 _CHUNK_BYTES: Final = 256
-_PAGE_BYTES: Final = 4096
 
 
 def _mask(seed: int) -> int:
@@ -54,64 +54,39 @@ def probe(hashed: int) -> tuple[int, int]:
     return spread >> 32, MASKS[spread >> 20 & _MASKS - 1]
 
 
-def _is_in_memory(offset: int, length: int) -> bool:
-    return True
-
-
 class CheckedFilter:
-    """The words of a filter that is mapped from its file, verified at each access.
+    """The words of a filter that stays in its file. Each access reads one chunk and verifies it.
 
-    The kernel may read a mapped page from the disk again at any time. A word that cannot be
-    verified matches every key, so the lookup continues in the SSTable's blocks.
-
-    A page fault holds the GIL, so on a hung disk it would stop every thread. After `expire`, each
-    page is therefore loaded by an ordinary read before it is touched.
+    The kernel caches the file, so a node's memory does not grow with its rows. A word that cannot
+    be read or verified matches every key, so the lookup continues in the SSTable's blocks.
     """
 
-    __slots__ = ("_checksums", "_expired", "_load", "_mapped", "_on_damage")
+    __slots__ = ("_checksums", "_on_damage", "_read", "_size")
 
     def __init__(self, pieces: Iterable[bytes], on_damage: Callable[[], None]) -> None:
         """`pieces` are the right bytes of the filter. All but the last are whole chunks."""
-        self._checksums = array(
-            "I",
-            (
-                crc32(piece[at : at + _CHUNK_BYTES])
-                for piece in pieces
-                for at in range(0, len(piece), _CHUNK_BYTES)
-            ),
-        )
-        self._mapped: tuple[memoryview, memoryview] | None = None
+        self._checksums, self._size = array("I"), 0
+        for piece in pieces:
+            starts = range(0, len(piece), _CHUNK_BYTES)
+            self._checksums.extend(crc32(piece[at : at + _CHUNK_BYTES]) for at in starts)
+            self._size += len(piece)
         self._on_damage = on_damage
-        self._load: Callable[[int, int], bool] = _is_in_memory
-        self._expired = bytearray(len(self._checksums) * _CHUNK_BYTES // _PAGE_BYTES + 1)
+        self._read: Callable[[int, int], bytes | None] | None = None
 
-    def expire(self) -> None:
-        self._expired = bytearray(b"\x01") * len(self._expired)
-
-    def use(
-        self, mapped: memoryview | None, load: Callable[[int, int], bool] = _is_in_memory
-    ) -> None:
-        """Read from these bytes from now on. With None, every key matches.
-
-        `load(offset, length)` brings a part of them into memory, and returns whether it could.
-        """
-        if mapped is not None:
-            self._load = load
-        self._mapped = None if mapped is None else (mapped, mapped.cast("Q"))
+    def use(self, read: Callable[[int, int], bytes | None] | None) -> None:
+        """Call `read(offset, length)` for the filter's bytes from now on. It returns None if they
+        are not available. Without it, every key matches."""
+        self._read = read
 
     def __getitem__(self, index: int) -> int:
-        mapped = self._mapped
-        if mapped is not None:
-            at = index * 8 & -_CHUNK_BYTES
-            if self._expired[page := at // _PAGE_BYTES]:
-                start = page * _PAGE_BYTES
-                if not self._load(start, min(_PAGE_BYTES, len(mapped[0]) - start)):
-                    return _WORD
-                self._expired[page] = 0
-            if crc32(mapped[0][at : at + _CHUNK_BYTES]) == self._checksums[at // _CHUNK_BYTES]:
-                return mapped[1][index]
-            self._mapped = None
-            self._on_damage()
+        read, (number, within) = self._read, divmod(8 * index, _CHUNK_BYTES)
+        at = number * _CHUNK_BYTES
+        if read is None or (chunk := read(at, min(_CHUNK_BYTES, self._size - at))) is None:
+            return _WORD
+        if crc32(chunk) == self._checksums[number]:
+            return int.from_bytes(chunk[within : within + 8], sys.byteorder)
+        self._read = None
+        self._on_damage()
         return _WORD
 
 

@@ -82,12 +82,12 @@ def test_verification_covers_every_byte_of_an_sstable() -> None:
                 list(verified_pieces(Bytes(wrong), 3))
 
 
-def test_a_mapped_filter_that_changes_matches_every_key() -> None:
-    mapped = bytearray(random.Random(1).randbytes(8 * 100))
-    words, alarms = list(memoryview(mapped).cast("Q")), []
-    checked = CheckedFilter([bytes(mapped[:512]), bytes(mapped[512:])], lambda: alarms.append(1))
-    checked.use(memoryview(mapped))
+def test_a_stored_filter_that_changes_matches_every_key() -> None:
+    stored = bytearray(random.Random(1).randbytes(8 * 100))
+    words, alarms = list(memoryview(stored).cast("Q")), []
+    checked = CheckedFilter([bytes(stored[:512]), bytes(stored[512:])], lambda: alarms.append(1))
+    checked.use(lambda offset, length: bytes(stored[offset : offset + length]))
     assert [checked[index] for index in range(100)] == words and not alarms
-    mapped[8 * 99] ^= 1
+    stored[8 * 99] ^= 1
     assert checked[0] == words[0]
     assert checked[99] == (1 << 64) - 1 and alarms

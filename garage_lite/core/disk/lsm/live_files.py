@@ -22,16 +22,12 @@ from garage_lite.core.disk.lsm.recovery import repair_manifest, snapshot_folders
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX, SSTableFile, SSTableSet
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
 from garage_lite.core.limits import MEMORY_BLOOM_FILTERS
-from garage_lite.core.lsm.bloom import CheckedFilter
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.manifest import LsmManifest, Range, SSTableEntry
 from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.ports import Files
 
 _log: Final = logging.getLogger(__name__)
-
-FILTER_PAGE_SECONDS: Final = 5.0
-"""How long a page of a mapped Bloom filter is trusted to stay in memory after it was read."""
 
 Entries = tuple[SSTableEntry, ...]
 
@@ -71,7 +67,6 @@ class LiveFiles:
         self._written = written
         """The manifest as it is on disk, or None if that is unknown."""
         self._wake_scrubber: Callable[[], None] = lambda: None
-        self._expiry: asyncio.TimerHandle | None = None
 
     def watch(self, wake: Callable[[], None]) -> None:
         """Call `wake`, from any thread, whenever an SSTable may need repair or parity."""
@@ -83,17 +78,7 @@ class LiveFiles:
         """Return the memory that is left for the Bloom filter of a new SSTable."""
         return MEMORY_BLOOM_FILTERS - sum([s.filter_bytes for s in list(self.opened.values())])
 
-    def expire_filter_pages(self) -> None:
-        """Keep calling `CheckedFilter.expire`, until `close`."""
-        for sstable in self.opened.values():
-            if isinstance(sstable.words, CheckedFilter):
-                sstable.words.expire()
-        loop = asyncio.get_running_loop()
-        self._expiry = loop.call_later(FILTER_PAGE_SECONDS, self.expire_filter_pages)
-
     def close(self) -> None:
-        if self._expiry is not None:
-            self._expiry.cancel()
         for sstable in self.opened.values():
             sstable.close()
 

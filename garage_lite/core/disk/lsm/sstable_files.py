@@ -114,7 +114,7 @@ class SSTableFile:
         self, files: Files, directory: str, number: int, size: int = 0, filter_room: int = 0
     ) -> None:
         """`size` is the size in the manifest, or 0 if that is unknown. A Bloom filter of up to
-        `filter_room` bytes is kept in memory, and a larger one is mapped."""
+        `filter_room` bytes is kept in memory, and a larger one is read as needed."""
         self.number = number
         self.damage = ""
         """A description of damage that parity cannot repair, or ""."""
@@ -162,7 +162,7 @@ class SSTableFile:
         if isinstance(self.words, memoryview):
             self.filter_bytes = self.words.nbytes
         elif not self.is_suspect:
-            self._map_filter()
+            self._use_filter_in_file()
 
     def _open(self) -> None:
         """Open the file. The previous one stays open, because another thread may be reading it."""
@@ -175,11 +175,10 @@ class SSTableFile:
             return memoryview(b"".join(pieces)).cast("Q")
         return CheckedFilter(pieces, self.suspicion)
 
-    def _map_filter(self) -> None:
+    def _use_filter_in_file(self) -> None:
         if isinstance(self.words, CheckedFilter) and self._file is not None:
             start = self.checked_footer.bloom_offset
-            load = partial(_load_pages, self._file, start, self.suspicion)
-            self.words.use(self._file.map(start, 8 * self.word_count), load)
+            self.words.use(partial(_read_filter_chunk, self._file, start, self.suspicion))
 
     def close(self) -> None:
         for closer in self._closers:
@@ -232,7 +231,7 @@ class SSTableFile:
     def _use(self, reader: RepairingReader) -> None:
         self._repairing = reader
         if isinstance(self.words, CheckedFilter):
-            self.words.use(None)  # Touching a mapped page on a bad sector would kill the process.
+            self.words.use(None)  # Each read of a bad sector can take seconds.
         self.suspicion()
 
     def _mark_damaged(self, what: str) -> None:
@@ -286,7 +285,7 @@ class SSTableFile:
             self._open()
             self._repairing = None
             self.suspicion.is_raised = self._is_announced = False
-            self._map_filter()
+            self._use_filter_in_file()
             for closer in self._closers[:-2]:
                 closer()
             del self._closers[:-2]
@@ -438,15 +437,17 @@ def _close(close: Callable[[], None], path: str) -> None:
         _log.warning("%s could not be closed: %s", path, error)
 
 
-def _load_pages(file: File, start: int, suspicion: Suspicion, offset: int, length: int) -> bool:
-    """Read a part of a mapped filter into the kernel's cache, and return whether it is there."""
+def _read_filter_chunk(
+    file: File, start: int, suspicion: Suspicion, offset: int, length: int
+) -> bytes | None:
+    """Return a part of the filter that begins at `start`, or None if it can't be read now."""
     try:
-        return length > 0 and len(file.read_at(start + offset, length)) == length
+        return file.read_at(start + offset, length)
     except OSError:
         suspicion()
     except DiskNotResponding:
         pass  # The lookup continues in the blocks, which may be cached.
-    return False
+    return None
 
 
 def _below(shared: bytes, suffixes: Sequence[bytes], bound: bytes) -> int:

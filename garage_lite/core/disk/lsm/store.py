@@ -208,8 +208,6 @@ class MetadataStore:
             ),
         )
         store = cls(files, directory, clock, chosen, found)
-        if chosen.pause is not None:
-            store._live_files.expire_filter_pages()
         for line in store.status().damage:
             _log.error("damaged metadata: %s", line)
         return store

@@ -281,7 +281,7 @@ def test_the_parity_of_another_sstable_with_the_same_number_is_not_used() -> Non
 def test_a_filter_that_rots_while_open_hides_no_row(
     room: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Real files, because a mapped filter follows the file. With no room, it is mapped."""
+    """With no room, the filter is read from the file at each lookup."""
     for module in (recovery, live_files):
         monkeypatch.setattr(module, "MEMORY_BLOOM_FILTERS", room)
 
