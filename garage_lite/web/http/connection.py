@@ -36,6 +36,7 @@ WAITING_REQUESTS_MAX: Final = 2
 BODY_RECEIVE_BYTES_MAX: Final = MIB
 """Maximum bytes read from one request body per receive."""
 BODY_RECEIVE_BYTES_MIN: Final = 16 * KIB
+_READ_AHEAD_BYTES: Final = 4 * KIB
 CHUNKED_RECEIVE_BYTES_MAX: Final = 256 * KIB
 """The maximum for a body of unknown length. The parser copies the rest of a receive whenever it
 pauses between two chunks."""
@@ -45,6 +46,8 @@ _SHRINK_FACTOR: Final = 2
 RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
 """Receive size shared by all requests in flight. It applies while each share exceeds the
 default."""
+_TLS_GROWTH_DIVISOR: Final = 8
+"""A TLS receive grows only to this fraction (1/n) of the body so far."""
 AWAITED_BODY_BYTES_MAX: Final = 32 * KIB
 """A body up to this size fits the read buffer, and may be awaited for `BODY_WAIT_SECONDS`."""
 BODY_WAIT_SECONDS: Final = 0.005
@@ -201,7 +204,7 @@ class HttpConnection(StrictConnection):
             if self._waiter is not None and not self._waiter.done():
                 self._begin_request(may_wait=False)
 
-    def _adjust_receive_size(self) -> None:
+    def _adjust_receive_size(self, *, is_awaited: bool = True) -> None:
         """Set the receive size for a body: larger under light load, smaller under heavy load.
 
         asyncio allocates the full size before it knows how much data has arrived. On the other
@@ -215,20 +218,28 @@ class HttpConnection(StrictConnection):
         expected = min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX)
         if not self._body_bytes and not self._body.is_eof():
             expected = min(self._body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
-        share, default = self._share, _default_receive_size()
+        share, default = self._share if is_awaited else 0, _default_receive_size()
+        smallest = BODY_RECEIVE_BYTES_MIN if is_awaited else _READ_AHEAD_BYTES
         tls = getattr(transport, "_ssl_protocol", None)
         if tls is None:
-            least = min(default, max(_SHRINK_FACTOR * share, BODY_RECEIVE_BYTES_MIN))
+            least = min(default, max(_SHRINK_FACTOR * share, smallest))
             transport.max_size = max(least, min(share, max(default, expected)))
         else:
             # asyncio copies the received bytes out at once, so all connections can use one buffer.
             # If these private names change, the connection keeps its own buffer.
             tls._ssl_buffer = shared = self._server.tls_buffer
-            tls._ssl_buffer_view = shared[: max(tls.max_size, min(share, expected))]
+            # OpenSSL's input buffer never shrinks, so only a body that moves gets larger receives.
+            wanted = min(share, expected, self._body.total_bytes // _TLS_GROWTH_DIVISOR)
+            least = min(tls.max_size, max(share, smallest))
+            tls._ssl_buffer_view = shared[: max(least, wanted)]
 
     @property
     def _share(self) -> int:
-        return RECEIVE_TOGETHER_BYTES // max(self._endpoint.in_flight, 1)
+        """Requests that arrive together are not in flight yet, so at first every connection
+        counts. A body that then has to wait for memory keeps all that it has received."""
+        is_new = self._body.total_bytes <= _default_receive_size()
+        sharing = self._server.open_count if is_new else self._endpoint.in_flight
+        return RECEIVE_TOGETHER_BYTES // max(sharing, 1)
 
     def _pause_transport_reading(self) -> None:
         """Under light load, pause reading only if a second receive finds the buffer still full.
@@ -249,6 +260,18 @@ class HttpConnection(StrictConnection):
         self._full = False
         if self._reading_paused:
             super().resume_reading(resume_parser and not self._is_inside_body)
+            if self._share <= _default_receive_size():
+                self._loop.call_soon(self._limit_read_ahead)
+
+    def _limit_read_ahead(self) -> None:
+        """Under heavy load, receive little for a reader that has not asked for more.
+
+        It waits for memory or for the disk, and a hundred full buffers would take 4 MiB. Reading
+        resumes when it takes that little.
+        """
+        if not self._body.is_eof():
+            self._body._high_water = 0
+            self._adjust_receive_size(is_awaited=self._body._waiter is not None)
 
     @property
     def _is_inside_body(self) -> bool:

@@ -86,6 +86,8 @@ def changed_names() -> list[str]:
     changed = [
         f"RequestHandler.{name}" for name in HANDLER_ATTRIBUTES if not hasattr(handler, name)
     ]
+    body_names = "_high_water", "_waiter"
+    changed += [f"StreamReader.{n}" for n in body_names if not hasattr(aiohttp.StreamReader, n)]
     for owner, methods in METHODS.items():
         for name, parameters in methods.items():
             if _parameters(getattr(owner, name, None)) != ("self", *parameters):

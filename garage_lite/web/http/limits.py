@@ -34,7 +34,7 @@ WRITE_BUFFER_BYTES: Final = 16 * KIB
 TLS_BUFFER_BYTES: Final = 256 * KIB
 """Maximum bytes per receive on a TLS connection. OpenSSL's input buffer grows to the largest
 receive, and does not shrink while the connection is open."""
-TLS_UNREAD_BYTES_MAX: Final = 64 * KIB
+TLS_UNREAD_BYTES_MAX: Final = 16 * KIB
 """While a body is not being read, the socket is paused above this many undecrypted bytes. asyncio's
 default is 256 KiB for each connection."""
 STALLED_SECONDS: Final = 5.0
@@ -64,6 +64,11 @@ class BoundedServer(web.Server):
     def error_response(self, connection: BoundedConnection, request: Any, status: int) -> Any:
         """Return the response to a request that aiohttp rejects, or None for aiohttp's own."""
         return None
+
+    @property
+    def open_count(self) -> int:
+        """The number of open connections."""
+        return len(self._transports)
 
     @cached_property
     def tls_buffer(self) -> memoryview:

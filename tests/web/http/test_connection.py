@@ -455,6 +455,34 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     assert sizes[-1] <= usual, "what follows the body is not taken in big pieces"
 
 
+@FAST_PATH_ONLY
+async def test_under_load_an_upload_that_waits_for_memory_receives_little(
+    w: S3World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    received = []
+    w.storage.options = StoreOptions()
+
+    class CountingConnection(http_connection.HttpConnection):
+        def data_received(self, data: bytes) -> None:
+            received.append(len(data))
+            super().data_received(data)
+
+    monkeypatch.setattr(http_connection, "RECEIVE_TOGETHER_BYTES", 1)
+    monkeypatch.setattr(http_server, "HttpConnection", CountingConnection)
+    budget, content = w.storage.budget, bytes(range(256)) * 8192
+    assert budget.try_detach(taken := budget.free)
+    wire = await w.wire()
+    sending = asyncio.create_task(wire.send(signed(w, "PUT", "/bucket/k", content)))
+    await until_async(lambda: budget.waiter_count)
+    await asyncio.sleep(0.05)
+    assert sum(received[1:]) <= http_connection.BODY_RECEIVE_BYTES_MIN + 4096
+    budget.release_detached(taken)
+    await sending
+    assert (await wire.answer("PUT")).status == 200
+    wire.close()
+    assert (await w.call("GET", "/bucket/k")).body == content
+
+
 @pytest.mark.parametrize("chunked", [False, True])
 @pytest.mark.parametrize("wait", [0, 0.02])
 async def test_a_truncated_body_is_reported_as_incomplete(
