@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import resource
 import select
 import time
@@ -22,6 +23,9 @@ if TYPE_CHECKING:
 _STATM: Final = "/proc/self/statm"
 """Memory usage in pages. The second field is the resident set, and the third is its file-backed
 part. See proc(5)."""
+_SMAPS: Final = "/proc/self/smaps"
+_READ_ONLY_MAPPING: Final = rb"(?ms)^(\w+)-(\w+) r-.p [^\n]* /.*?^Anonymous: +(\d+)"
+"""A private mapping of a file, with the size of its pages that differ from the file."""
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 CA_BUNDLES: Final = (
     "/usr/lib/ssl/cert.pem",  # where Debian's OpenSSL looks by itself
@@ -148,6 +152,15 @@ def pause(seconds: float) -> None:
     """Put the calling thread to sleep. Never call this on the event loop."""
     # time.sleep fails with EINVAL under libfaketime 0.9.10, with which people test wrong clocks.
     select.select([], [], [], seconds)
+
+
+def release_program_pages() -> None:
+    """Unmap the pages of the program and its libraries. Those that are used again come back from
+    the page cache, and the kernel can then tell them from those that only the start needed."""
+    with contextlib.suppress(OSError), open(_SMAPS, "rb") as file:
+        for start, end, changed in re.findall(_READ_ONLY_MAPPING, file.read()):
+            if not int(changed):
+                optional.unmap_pages(int(start, 16), int(end, 16) - int(start, 16))
 
 
 def anonymous_bytes() -> int:

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import platform
 import resource
+import threading
 from types import SimpleNamespace
 
 import pytest
 
 from garage_lite.core.heap import give_back_free_memory
-from garage_lite.core.limits import MEMORY_GARBAGE, MEMORY_KEPT
-from garage_lite.core.store.password_hash import one_at_a_time
+from garage_lite.core.limits import MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_TIGHT
+from garage_lite.core.store.password_hash import between_slow_hashes, is_hashing, one_at_a_time
 from garage_lite.server import main as server_main
 from garage_lite.system import (
     SystemEntropy,
     anonymous_bytes,
     raise_open_files_limit,
+    release_program_pages,
 )
+from tests.bench.report import Processes
 from tests.waiting import until_async
 
 MIB = 1 << 20
@@ -76,6 +80,42 @@ async def test_garbage_is_collected_whenever_memory_has_grown(
             await until_async(lambda: not garbage)  # noqa: B023
             await asyncio.sleep(0.05)
             assert collections == expected, "memory that is in use causes no more collections"
+
+
+async def test_near_the_budget_memory_is_given_back_at_every_check(monkeypatch) -> None:
+    steps: list[str] = []
+    monkeypatch.setattr(server_main, "HEAP_SECONDS", 0.001)
+    monkeypatch.setattr(server_main, "TRIM_SECONDS", 3600)
+    monkeypatch.setattr(server_main, "anonymous_bytes", lambda: MEMORY_TIGHT + 1)
+    monkeypatch.setattr(server_main, "give_back_free_memory", lambda: steps.append("trim"))
+    monkeypatch.setattr(server_main, "gc", SimpleNamespace(collect=lambda: steps.append("collect")))
+    async with server_main._bounded_heap():
+        await until_async(lambda: len(steps) > 5)
+    assert steps.count("collect") == 1
+
+
+def test_large_allocations_wait_for_a_slow_hash() -> None:
+    steps: list[str] = []
+    other = threading.Thread(target=between_slow_hashes, args=[lambda: steps.append("allocated")])
+
+    def slow_hash() -> None:
+        assert is_hashing()
+        other.start()
+        other.join(0.02)
+        steps.append("hashed")
+
+    one_at_a_time(slow_hash)
+    other.join()
+    assert steps == ["hashed", "allocated"] and not is_hashing()
+
+
+def test_the_pages_of_libraries_are_released() -> None:
+    def mapped_mib() -> float:
+        return Processes([]).memory_mib("RssFile", [os.getpid()])
+
+    before = mapped_mib()
+    release_program_pages()
+    assert mapped_mib() < before - 1
 
 
 def test_more_files_may_be_open_than_a_shell_gives() -> None:

@@ -116,6 +116,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/export/test_running_node.py",
         "tests/web/s3/test_probes.py",
         "tests/web/s3/test_small_disk.py",
+        "tests/test_peak_memory.py",
     ),
     "applications": ("tests/clients",),
     "medium": (

@@ -60,8 +60,8 @@ CLOCK_SKEW_SECONDS_MAX: Final = 900
 CONNECTIONS_MAX: Final = 1024
 """Maximum connections for each of the S3, website and K2V listeners.
 
-An idle connection uses 5 KiB. A connection that transfers a body buffers up to 200 KiB, so with
-more than a hundred of those a node may exceed the memory budget below.
+An idle connection uses 5 KiB. A connection that transfers a body needs up to 200 KiB with TLS, so
+with more than a hundred of those a node may exceed the memory budget below.
 """
 DOCUMENT_FREE_BYTES: Final = 64 * KIB
 DOCUMENTS_BYTES_MAX: Final = 16 * MIB
@@ -194,13 +194,17 @@ CLUSTER_KEYS_HELD_MAX: Final = 1024
 MEMORY_BYTES: Final = 128 * MIB
 MEMORY_KEPT: Final = 88 * MIB
 """Memory use above which the allocator returns freed memory to the operating system."""
+MEMORY_TIGHT: Final = 104 * MIB
+"""Memory use above which it does so at every check. Neither figure includes mapped files."""
 MEMORY_GARBAGE: Final = 8 * MIB
 """Growth above MEMORY_KEPT after which unreachable reference cycles are collected at once."""
-MEMORY_BASE: Final = 38 * MIB
-"""The interpreter, libraries and server. An idle node run from source exceeds this share, with 51
-MiB of anonymous memory, so the budget holds only while the other shares are not all full."""
+MEMORY_BASE: Final = 73 * MIB
+"""The interpreter, libraries and server, as measured after a login and a backup on a node run from
+source: 62 MiB of anonymous memory and 11 MiB of mapped files."""
+MEMORY_CONNECTIONS: Final = 7 * MIB
+"""A hundred transfers, each with its state and the chunk that it has yet to account for."""
 MEMORY_BODY_BUFFERS: Final = 20 * MIB
-"""Blocks being received from or sent to clients, in total."""
+"""Blocks being received from or sent to clients, in total. Backups and slow hashes borrow it."""
 MEMORY_ROW_CACHE: Final = 256 * KIB
 """Cache of individual small metadata rows, such as bucket rows."""
 MEMORY_VERSIONS: Final = 2 * MIB + 256 * KIB
@@ -213,16 +217,18 @@ keys, for keys that wait for revalidation, and for versions."""
 WEBSITE_CONTENT_BYTES_MAX: Final = 128 * KIB
 """The largest page whose content is cached, within `MEMORY_SMALL_BLOCKS`. It fits the buffer of a
 connection."""
-MEMORY_BLOCK_CACHE: Final = 6 * MIB - MEMORY_ROW_CACHE - MEMORY_VERSIONS
+MEMORY_BLOCK_CACHE: Final = 3 * MIB // 2
 """Cache of decoded SSTable blocks."""
 MEMORY_SMALL_BLOCKS: Final = 2 * MIB
 """Cache of small blocks and inline content, enough for a hundred web pages or more."""
 MEMORY_LISTING_CHUNKS: Final = 2 * MIB
 """Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys."""
-MEMORY_INDEX_CACHE: Final = 6 * MIB
-MEMORY_BLOOM_FILTERS: Final = 2 * MIB
-"""Bloom filters of about a million rows. Those of further SSTables are mapped from their files."""
-MEMORY_MEMTABLE: Final = 6 * MIB
+MEMORY_INDEX_CACHE: Final = 2 * MIB
+MEMORY_BLOOM_FILTERS: Final = MIB
+"""Bloom filters of half a million rows. Those of further SSTables are read from their files."""
+MEMORY_FILE_INDEX: Final = 2 * MIB
+"""The job that builds a bucket's file index, and the range reads of that index."""
+MEMORY_MEMTABLE: Final = 3 * MIB
 """Size of each of the two memtables: the active one and the one being flushed."""
 MEMORY_COMMIT: Final = COMMIT_QUEUE_BYTES_MAX
 MEMORY_BACKGROUND: Final = 8 * MIB
@@ -231,8 +237,6 @@ RANGE_DIGESTS_BYTES: Final = 2 * MIB
 """The digests of key ranges, within `MEMORY_BACKGROUND`: about 12,000 ranges for all shards."""
 MEMORY_FORWARDED: Final = 3 * MIB
 """The forwarded blocks that a replica is fetching, within `MEMORY_BACKGROUND`."""
-MEMORY_SLACK: Final = MIB
-"""User-space socket buffers and threads."""
 
 MEMORY_MESSAGES_IN: Final = 5 * MIB
 """Pending requests from peers and responses being received. Enough for ten listing pages, or for
@@ -257,7 +261,9 @@ BACKUP_FILTER_BYTES: Final = 256 * KIB
 BACKUP_BLOCK_BYTES: Final = 4 * MIB
 """Blocks that all runs together read at once. A run alone takes half."""
 BACKUP_PACK_BYTES: Final = 8 * MIB
-"""A backup's pack of data. Smaller ones would leave a distant link idle between requests."""
+"""The largest pack of data in a backup. The format derives the padding of packs from it."""
+BACKUP_PACK_FILL_BYTES: Final = 13 * MIB // 2
+"""What a run puts into a pack. Below 6 MiB, an encrypted one would need more padding."""
 BACKUP_PACK_BYTES_MIN: Final = 2 * MIB
 """The pack that a run gets even if others hold all the buffers."""
 BACKUP_METADATA_PACK_BYTES: Final = 2 * MIB
@@ -277,38 +283,24 @@ BACKUP_SQLITE_BYTES: Final = 3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES + 512
 """Above this for all jobs together, SQLite reuses its pages instead of adding any."""
 BACKUP_SNAPSHOT_CACHE_BYTES: Final = 512 * KIB
 """Each of the two caches of a run's snapshot."""
-BACKUP_BORROWED_BYTES: Final = 8 * MIB
+BACKUP_BORROWED_BYTES: Final = 10 * MIB
 BODY_BYTES_KEPT: Final = 8 * MIB
 """Each job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
 hundred uploads at once store shorter blocks."""
 MEMORY_BACKUP: Final = (
-    BACKUP_BUFFER_BYTES
-    + (BACKUP_JOBS_MAX - 1) * BACKUP_PACK_BYTES_MIN
-    + BACKUP_BLOCK_BYTES
-    + BACKUP_SQLITE_BYTES
-    + BACKUP_JOBS_MAX
-    * (2 * BACKUP_SNAPSHOT_CACHE_BYTES + SNAPSHOT_LOG_ROW_BYTES + BACKUP_FILTER_BYTES)
+    BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_FILL_BYTES
+    + BACKUP_BLOCK_BYTES // 2
+    + BACKUP_SCRATCH_BYTES
+    + BACKUP_CACHE_BYTES
+    + 2 * BACKUP_SNAPSHOT_CACHE_BYTES
+    + SNAPSHOT_LOG_ROW_BYTES
+    + BACKUP_FILTER_BYTES
 )
-"""All backup jobs: their packs and reads, their databases, and the snapshots of a single node.
+"""A run that is copying data: its packs and reads, its database, and its snapshot. A second run
+shares the packs, and borrows what `MEMORY_BODY_BUFFERS` can still spare."""
 
-They have no share of their own, and fit those of the transfers with clients and peers. A node whose
-caches are full may exceed the budget if those transfers are at their limits during a backup.
-"""
-_MEMORY_PEER_TRANSFERS: Final = (
-    MEMORY_WINDOWS_IN
-    + MEMORY_RELAYS // 2
-    + MEMORY_BLOCKS_IN
-    + MEMORY_BLOCKS_OUT
-    + MEMORY_STRAGGLERS
-)
-
-if SLOW_HASH_BYTES > MEMORY_BODY_BUFFERS:
-    raise AssertionError("a slow hash does not fit what it is borrowed from")
-if MEMORY_BACKUP > MEMORY_BODY_BUFFERS + _MEMORY_PEER_TRANSFERS:
-    raise AssertionError("a backup does not fit what it is borrowed from")
-if (
+_MEMORY_ALWAYS: Final = (
     MEMORY_BASE
-    + MEMORY_BODY_BUFFERS
     + MEMORY_ROW_CACHE
     + MEMORY_VERSIONS
     + MEMORY_BLOCK_CACHE
@@ -316,12 +308,34 @@ if (
     + MEMORY_LISTING_CHUNKS
     + MEMORY_INDEX_CACHE
     + MEMORY_BLOOM_FILTERS
+    + MEMORY_FILE_INDEX
     + 2 * MEMORY_MEMTABLE
-    + MEMORY_COMMIT
-    + MEMORY_BACKGROUND
-    + MEMORY_SLACK
-    + MEMORY_MESSAGES_IN
-    + _MEMORY_PEER_TRANSFERS
-    > MEMORY_BYTES
-):
-    raise AssertionError("the memory shares exceed the budget")
+)
+"""The shares that can stay full while the node does something else."""
+_MEMORY_PEERS: Final = (
+    MEMORY_MESSAGES_IN
+    + MEMORY_WINDOWS_IN
+    + MEMORY_RELAYS // 2
+    + MEMORY_BLOCKS_IN
+    + MEMORY_BLOCKS_OUT
+    + MEMORY_STRAGGLERS
+)
+_MEMORY_LOADS: Final = {
+    "large transfers": MEMORY_CONNECTIONS + MEMORY_BODY_BUFFERS + MEMORY_BACKGROUND,
+    "large transfers during a backup": (
+        MEMORY_CONNECTIONS + MEMORY_BODY_BUFFERS - BACKUP_BORROWED_BYTES + MEMORY_BACKUP
+    ),
+    "a login during a backup": SLOW_HASH_BYTES + MEMORY_BACKUP,
+    "a login during small writes": (
+        SLOW_HASH_BYTES + MEMORY_CONNECTIONS + MEMORY_COMMIT + MEMORY_BACKGROUND
+    ),
+    "peers that fill every buffer": _MEMORY_PEERS + MEMORY_BACKGROUND,
+}
+"""The shares that each load fills on top of those. All loads together would not fit if every share
+were full at the same moment. tests/bench/memory.py measures what they take in practice."""
+
+if SLOW_HASH_BYTES > MEMORY_BODY_BUFFERS:
+    raise AssertionError("a slow hash does not fit what it is borrowed from")
+for _load, _bytes in _MEMORY_LOADS.items():
+    if _MEMORY_ALWAYS + _bytes > MEMORY_BYTES:
+        raise AssertionError(f"the memory shares exceed the budget with {_load}")

@@ -56,6 +56,7 @@ _RESOLVE_CACHED: Final = 0x20
 _OPEN_QUIETLY: Final = os.O_RDONLY | os.O_CLOEXEC | getattr(os, "O_NOATIME", 0)
 """Updating the access time could wait for the file system's journal."""
 _CACHED_OPEN_HOW: Final = array.array("Q", [_OPEN_QUIETLY, 0, _RESOLVE_CACHED]).tobytes()
+_MADV_DONTNEED: Final = 4
 _MAP_LOCKED: Final = 0x2000
 _MAP_POPULATE: Final = 0x8000
 """These two are the same on all supported architectures."""
@@ -178,6 +179,13 @@ def set_malloc_option(option: int, value: int) -> None:
     """Call glibc's mallopt. musl lacks it, and already has one heap for all threads."""
     with contextlib.suppress(OSError):
         _call_c("mallopt", ("int", option), ("int", value))
+
+
+def unmap_pages(address: int, length: int) -> None:
+    """Call madvise(MADV_DONTNEED), if it is allowed. This discards changes to private pages."""
+    with contextlib.suppress(OSError):
+        span = ("unsigned long", address), ("unsigned long", length)
+        _call_c("madvise", *span, ("int", _MADV_DONTNEED))
 
 
 def trim_heap() -> None:

@@ -33,7 +33,13 @@ from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.health.backups import IS_TRIAL
 from garage_lite.core.heap import give_back_free_memory, share_one_heap
-from garage_lite.core.limits import KIB, MEMORY_GARBAGE, MEMORY_KEPT, MEMORY_SMALL_BLOCKS
+from garage_lite.core.limits import (
+    KIB,
+    MEMORY_GARBAGE,
+    MEMORY_KEPT,
+    MEMORY_SMALL_BLOCKS,
+    MEMORY_TIGHT,
+)
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.net.mesh.clock_monitor import ClockMonitor
 from garage_lite.core.net.mesh.local_node import PING_TIMEOUT_SECONDS, MeshSettings
@@ -70,6 +76,7 @@ from garage_lite.system import (
     exit_now,
     pause,
     raise_open_files_limit,
+    release_program_pages,
     systemd_notifier,
 )
 from garage_lite.systemd import SystemdNotifier
@@ -302,6 +309,7 @@ async def serving(
         ):
             gc.collect()
             gc.freeze()
+            release_program_pages()
             give_back_free_memory()
             log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
             yield node
@@ -362,7 +370,8 @@ async def _bounded_heap() -> AsyncIterator[None]:
 
     If that is not enough, run the cyclic garbage collector, which pauses all threads. Its own
     schedule counts objects, but each failed request may leave a few megabytes in a cycle. Both
-    steps are repeated at long intervals, or as soon as memory has grown by MEMORY_GARBAGE.
+    steps are repeated at long intervals, or as soon as memory has grown by MEMORY_GARBAGE. Above
+    MEMORY_TIGHT, the first step is never delayed.
     """
 
     async def refresh() -> None:
@@ -374,7 +383,8 @@ async def _bounded_heap() -> AsyncIterator[None]:
             used = anonymous_bytes()
             if used <= MEMORY_KEPT:
                 ceiling = min(ceiling, MEMORY_KEPT + MEMORY_GARBAGE)
-            if used <= MEMORY_KEPT or (used <= ceiling and loop.time() < trim_at):
+            may_wait = used <= min(ceiling, MEMORY_TIGHT) and loop.time() < trim_at
+            if used <= MEMORY_KEPT or may_wait:
                 continue
             await asyncio.to_thread(give_back_free_memory)
             trim_at = loop.time() + TRIM_SECONDS

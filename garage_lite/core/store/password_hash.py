@@ -43,6 +43,17 @@ def one_at_a_time(work: Callable[[], T]) -> T:
         return work()
 
 
+def between_slow_hashes(work: Callable[[], T]) -> T:
+    """Run brief `work` in this thread while no slow hash runs. It is for large allocations, which
+    would take back the memory that the heap has returned for the hash."""
+    with _HASHING:
+        return work()
+
+
+def is_hashing() -> bool:
+    return _HASHING.locked()
+
+
 class PasswordHasher:
     """Creates and verifies hashes in PHC string format. Both operations raise TooBusy if too many
     are queued."""

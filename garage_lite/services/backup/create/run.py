@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
-import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -333,8 +332,10 @@ def lowest_mean(sample: Sequence[float]) -> float:
 
     It allows for four standard errors, and for low values that the sample has missed altogether.
     """
-    error = statistics.pstdev(sample) / math.sqrt(len(sample))
-    return max(statistics.fmean(sample) * (1 - 10 / len(sample)) - 4 * error, 0)
+    count = len(sample)
+    mean = math.fsum(sample) / count  # Importing `statistics` would take a MiB.
+    error = math.sqrt(math.fsum((each - mean) ** 2 for each in sample)) / count
+    return max(mean * (1 - 10 / count) - 4 * error, 0)
 
 
 async def _stored_bytes(source: BackupSource, scratch: Scratch, free: int) -> int:

@@ -21,6 +21,7 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -37,6 +38,7 @@ from garage_lite.core.limits import (
     KIB,
     MIB,
 )
+from garage_lite.core.store.password_hash import between_slow_hashes, is_hashing
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
@@ -604,6 +606,8 @@ class BlobWriter:
                 self._writing and BUFFERS.room_for(self) < full
             ):
                 await self._wait_for_oldest()
+            if is_hashing():
+                await self.blobs.run(between_slow_hashes, lambda: None)
             self._open[kind] = PackBuilder(kind, self._random(16), BUFFERS.pack_bytes(self, full))
             self._count_memory(self._open[kind].target_bytes)
         self._open[kind].add(blob, stored)
@@ -619,7 +623,8 @@ class BlobWriter:
 
         async def write() -> None:
             blobs, kind = self.blobs, builder.kind
-            name, contents, file = await blobs.run(builder.finish, blobs.keys)
+            finish = partial(builder.finish, blobs.keys)
+            name, contents, file = await blobs.run(between_slow_hashes, finish)
             size = sum(map(len, file))
             self._sending[builder] = 0, size
             with observing(count):

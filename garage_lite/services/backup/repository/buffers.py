@@ -9,7 +9,11 @@ from __future__ import annotations
 from typing import Final
 from weakref import WeakKeyDictionary, WeakSet
 
-from garage_lite.core.limits import BACKUP_BUFFER_BYTES, BACKUP_PACK_BYTES_MIN
+from garage_lite.core.limits import (
+    BACKUP_BUFFER_BYTES,
+    BACKUP_PACK_BYTES_MIN,
+    BACKUP_PACK_FILL_BYTES,
+)
 
 
 class Buffers:
@@ -46,7 +50,7 @@ class Buffers:
 
     def pack_bytes(self, writer: object, full: int) -> int:
         """Return the size of a writer's next pack, which is at most `full`."""
-        return min(full, max(self.room_for(writer), BACKUP_PACK_BYTES_MIN))
+        return min(full, BACKUP_PACK_FILL_BYTES, max(self.room_for(writer), BACKUP_PACK_BYTES_MIN))
 
 
 BUFFERS: Final = Buffers()

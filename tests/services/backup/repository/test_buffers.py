@@ -19,6 +19,7 @@ def kibibytes_for_mebibytes(monkeypatch):
     for module, name in (
         (buffers, "BACKUP_BUFFER_BYTES"),
         (buffers, "BACKUP_PACK_BYTES_MIN"),
+        (buffers, "BACKUP_PACK_FILL_BYTES"),
         (blobs, "BACKUP_RANGE_BYTES"),
     ):
         monkeypatch.setattr(module, name, getattr(module, name) // KIB)
@@ -52,7 +53,7 @@ class Slow(Memory):
 async def test_a_run_alone_sends_two_full_packs_at_once():
     alone = Slow()
     await alone.fill()
-    assert (alone.sizes, alone.most_writes) == ([8] * 6, 2)
+    assert (alone.sizes, alone.most_writes) == ([6] * 8, 2)
     assert not BUFFERS.used_bytes
 
 
@@ -87,9 +88,19 @@ async def test_a_hung_destination_stops_neither_other_runs_nor_readers():
         await asyncio.sleep(1)
         assert hung.writes == 2
         *_, reads = await gather_or_cancel([*(e.fill() for e in others), reads_at_once()])
-        assert reads == 1 and all(sum(each.sizes) == 48 for each in others)
+        assert reads == 2 and all(sum(each.sizes) == 48 for each in others)
         assert max(each.most_bytes for each in others) <= 22 * KIB
     assert not BUFFERS.used_bytes and await reads_at_once() == READS_MAX
+
+
+@simulated
+async def test_a_run_neither_seals_nor_opens_a_pack_during_a_slow_hash(monkeypatch):
+    steps = []
+    monkeypatch.setattr(blobs, "is_hashing", lambda: True)
+    monkeypatch.setattr(blobs, "between_slow_hashes", lambda work: steps.append(work) or work())
+    alone = Slow(0)
+    await alone.fill(12)
+    assert len(steps) == 2 * len(alone.sizes) == 4
 
 
 def test_a_key_is_derived_once_for_each_passphrase(monkeypatch):

@@ -1,0 +1,19 @@
+"""Tests that a real node stays within its memory budget, mapped files included."""
+
+import pytest
+
+from garage_lite.core.limits import MEMORY_BYTES, MIB
+from tests.bench import memory
+from tests.bench.household import Household, generate
+from tests.process import NODE_ENVIRONMENT
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("with_tls", [False, True])
+def test_transfers_and_logins_during_a_backup(tmp_path, monkeypatch, with_tls):
+    monkeypatch.delitem(NODE_ENVIRONMENT, "SSL_CERT_FILE")  # the authorities take memory
+    generate(tmp_path / "node", 2000)
+    with Household(tmp_path / "node") as node:
+        connect = memory.start(node, with_tls=with_tls)
+        peaks = dict(memory.peaks(node, memory.loads(node, connect, mebibytes=3, reads=500)))
+    assert max(peaks.values()) <= MEMORY_BYTES / MIB, peaks
