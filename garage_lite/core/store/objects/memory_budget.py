@@ -33,6 +33,9 @@ _RETURNING_WAITERS_MAX: Final = 8
 _TRIM_DIVISOR: Final = 16
 """A stream that has filled less than this fraction (1/n) of its latest grant may pause for the same
 fraction of `reclaim_after_s`."""
+_TRIM_ITERATIONS: Final = 4
+"""A stream whose bytes have arrived takes them within this many iterations of the event loop. On a
+busy node that is longer than the pause, and trimming it would lead to short blocks."""
 
 
 class _Waiter(NamedTuple):
@@ -345,9 +348,15 @@ class MemoryBudget:
             )
 
     def _on_trim_timer(self) -> None:
-        """Release the unused memory of paused streams that have hardly used their latest grant."""
-        self._trim_timer = None
         before = asyncio.get_running_loop().time() - self._reclaim_after_s / _TRIM_DIVISOR
+        self._trim_paused(before, _TRIM_ITERATIONS)
+
+    def _trim_paused(self, before: float, iterations: int) -> None:
+        """Release the unused memory of paused streams that have hardly used their latest grant."""
+        if iterations:
+            asyncio.get_running_loop().call_soon(self._trim_paused, before, iterations - 1)
+            return
+        self._trim_timer = None
         paused = [
             one
             for one in self._reservations

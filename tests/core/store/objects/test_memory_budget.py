@@ -250,3 +250,20 @@ async def test_memory_is_lent_once_it_is_free_and_a_large_request_still_fits() -
     assert (budget.total, budget.free) == (100, 100)
     with budget.lending(40, keep=200):
         assert budget.total == 100
+
+
+async def test_a_stream_is_not_trimmed_because_the_loop_was_busy() -> None:
+    budget = MemoryBudget(64, reclaim_after_s=160)
+    first, second = budget.reservation(lambda: None), budget.reservation(lambda: None)
+    await first.acquire(1, 64)
+    waiting = asyncio.create_task(second.acquire(1, 32))
+    await asyncio.sleep(0)
+    first.moved_at -= 11
+    budget._on_trim_timer()
+    await asyncio.sleep(0)
+    await first.acquire(1, 63)
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert first.reserved == 64 and not waiting.done()
+    first.close()
+    await waiting
