@@ -230,7 +230,7 @@ class HttpConnection(StrictConnection):
             tls._ssl_buffer = shared = self._server.tls_buffer
             # OpenSSL's input buffer never shrinks, so only a body that moves gets larger receives.
             wanted = min(share, expected, self._body.total_bytes // _TLS_GROWTH_DIVISOR)
-            least = min(tls.max_size, max(share, smallest))
+            least = min(tls.max_size, max(_SHRINK_FACTOR * share, smallest))
             tls._ssl_buffer_view = shared[: max(least, wanted)]
 
     @property
