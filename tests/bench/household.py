@@ -56,6 +56,7 @@ from tests.bench.filling import apart, compacted, opened, version_id
 from tests.bench.report import Processes
 from tests.process import Key, NodeProcess
 from tests.sigv4 import Client
+from tests.waiting import until
 
 BUCKET = "files"
 FLAT_FOLDER = "Camera/"
@@ -257,6 +258,11 @@ class Household(NodeProcess):
         return Processes([self.process.pid]).cpu_seconds()
 
 
+def is_idle(node: NodeProcess, worker: str) -> bool:
+    (workers,) = node.asked("ListWorkers?node=self", {})["success"].values()
+    return all(each["state"] == "idle" for each in workers if each["name"] == worker)
+
+
 def generate(directory: Path, count: int) -> None:
     """Create `directory` with a stopped node that has `count` files."""
     directory.mkdir(parents=True)
@@ -275,6 +281,7 @@ def generate(directory: Path, count: int) -> None:
     apart(write_files, str(directory), BucketId(bytes.fromhex(bucket)), count)
     with Household(directory).running(lay_out=False) as node:
         node.cli("node", "limit", "100G", timeout=300)
+        until(lambda: is_idle(node, "Pack worker"), 3600, pause=2)  # It reviews each new pack once.
 
 
 @contextlib.contextmanager

@@ -47,7 +47,7 @@ from garage_lite.core.cluster.table.messages import (
     require_replicated,
 )
 from garage_lite.core.cluster.table.prefetch import Prefetch, rows_to_prefetch
-from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
+from garage_lite.core.disk.lsm.loop_reads import read_off_loop, retries_slow_reads
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     InvalidArgument,
@@ -395,7 +395,7 @@ class RowService:
     async def _read(self, op: ReadOp, *arguments: Any) -> ReadResponse:
         match op, arguments:
             case ReadOp.GET, [list() as keys, *_]:
-                return self._get(read_keys(keys))
+                return await read_off_loop(self._get, read_keys(keys))
             case ReadOp.RANGE, [bytes() as start, bytes() as end, int() as most, *more]:
                 return await self._range(start, end, None, most, more)
             case ReadOp.FOLD, [bytes() as start, bytes() as end, fold, int() as most, *more]:
@@ -422,7 +422,8 @@ class RowService:
                 *_,
             ] if prefetch in _PREFETCH_MODES:
                 wanted = None if named is None else read_keys(named)
-                return self._versions(prefix, wanted, down_to, _PREFETCH_MODES[prefetch])
+                mode = _PREFETCH_MODES[prefetch]
+                return await read_off_loop(self._versions, prefix, wanted, down_to, mode)
         raise InvalidArgument("a peer sent a malformed query")
 
     def readable(self, key: bytes) -> bytes:
