@@ -20,6 +20,7 @@ from typing import Any
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.lsm.store import MetadataOptions, MetadataStore
 from garage_lite.core.ids import BucketId, VersionId
+from garage_lite.core.lsm.compaction import choose
 from garage_lite.core.model.objects import ObjectMeta, ObjectVersion, Supersedes, VersionKind
 from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
 from garage_lite.core.table.specs import SUFFIX_BYTES
@@ -28,6 +29,7 @@ from tests.bench.engine import anonymous_kib
 from tests.bench.report import Processes, Report
 from tests.bench.s3 import Bench
 from tests.process import NodeProcess
+from tests.waiting import until_async
 
 BUCKET = "bench"
 META = ObjectMeta((("content-type", "image/jpeg"), ("x-amz-meta-mtime", "1700000000.123456")))
@@ -81,11 +83,9 @@ async def opened(metalog: str) -> MetadataStore:
 
 
 async def compacted(store: MetadataStore) -> None:
-    """Wait until no compaction has run for a second."""
-    calm = 0
-    while calm < 4:
-        await asyncio.sleep(0.25)
-        calm = 0 if store.status().merging_rows else calm + 1
+    """Wait until no merge runs or is due."""
+    live = store._live_files
+    await until_async(lambda: not choose(live.manifest.sstables, ()), 86_400, pause=0.25)
 
 
 async def write_object_rows(
