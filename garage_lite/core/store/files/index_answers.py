@@ -14,8 +14,9 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Sequence
+from itertools import compress
 from typing import Any, Final
 
 from garage_lite.core.disk.lsm.loop_reads import read_off_loop
@@ -189,7 +190,7 @@ class _Entries:
                 self._best.append((rank, key, row))
 
     def _keep_first(self) -> None:
-        self._best.sort(key=lambda each: each[:2])
+        self._best.sort()
         del self._best[self._limit :]
         if len(self._best) == self._limit:
             self._worst = self._best[-1][0]
@@ -210,16 +211,18 @@ class _Entries:
                 at, reader.position = bisect_left(keys, past, at), max(reader.position, past)
 
     def _files(self, keys: list[bytes], values: list[bytes]) -> None:
+        """Most rows are only counted, which takes no Python statement for each."""
         folder, (last, _) = self._view.folder, self._view.after
         ranks = index.ranks_of(self._view.order, INDEXED_NAME_AT + len(folder) + 1, keys, values)
-        names, worst = index.names_of(keys, values), self._worst
-        for rank, name, row in zip(ranks, names, zip(keys, values, strict=True), strict=True):
-            if not name or rank < last:  # The folder's own marker is not listed.
-                continue
-            if rank > worst:
-                self._found += 1
-            else:
-                self._add(rank, folder + name, row)
+        names = index.names_of(keys, values)
+        later = sorted([rank for rank in compress(ranks, names) if rank > last])
+        if len(later) >= self._limit:
+            self._worst = min(self._worst, later[self._limit - 1])
+        worst = self._worst
+        self._found += len(later) - bisect_right(later, worst)
+        for at in [at for at, rank in enumerate(ranks) if last <= rank <= worst]:
+            if names[at]:  # The folder's own marker is not listed.
+                self._add(ranks[at], folder + names[at], (keys[at], values[at]))
 
     def _matches(self, keys: list[bytes], values: list[bytes]) -> None:
         view, names = self._view, index.names_of(keys, values)
