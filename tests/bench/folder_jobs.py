@@ -1,10 +1,10 @@
 """Measure the jobs on a folder, with their clean-up, and compare them with the upload of its files.
 
     python -m tests.bench.household DIRECTORY 50000
-    python -m tests.bench.folder_jobs DIRECTORY [--files 5000] [--member]
+    python -m tests.bench.folder_jobs DIRECTORY [--files 5000] [--member] [--flat]
 
-The files are uploaded into a copy of that node, over 64 connections. Each job then runs on them. A
-last rename takes the generated flat folder, whose rows are in old SSTables. The longest wait is
+The files are uploaded into a copy of that node, over 64 connections. Each job then runs on them.
+`--flat` also renames the generated flat folder, whose rows are in old SSTables. The longest wait is
 that of a health check in wall time, so it means little on a busy machine. Tombstones are dropped a
 day later, and are not included.
 """
@@ -80,9 +80,11 @@ def member_of(node: Household) -> Console:
     return console
 
 
-def measure(node: Household, probe: SyncProbe, count: int, console: Console) -> None:
+def measure(node: Household, probe: SyncProbe, options: argparse.Namespace) -> None:
+    console = member_of(node) if options.member else node.console()
+
     def upload() -> int:
-        return len(drive(("127.0.0.1", node.s3_port), 64, uploads(node, "Old/", count)))
+        return len(drive(("127.0.0.1", node.s3_port), 64, uploads(node, "Old/", options.files)))
 
     def job(kind: str, folder: str, **fields: object):
         return lambda: run_job(node, console, {"kind": kind, "keys": [folder], **fields})
@@ -93,8 +95,9 @@ def measure(node: Household, probe: SyncProbe, count: int, console: Console) -> 
         "copy": job("copy", "New/", to="", name="Copy"),
         "delete": job("delete", "Copy/"),
         "restore": job("restore", "Copy/"),
-        "rename the flat folder": job("move", FLAT_FOLDER, to="", name="Flat"),
     }
+    if options.flat:
+        loads["rename the flat folder"] = job("move", FLAT_FOLDER, to="", name="Flat")
     upload_seconds = None
     wait_until_quiet(node)
     for name, load in loads.items():
@@ -117,13 +120,14 @@ def main() -> None:
     parser.add_argument("directory", type=Path, help="made by tests.bench.household")
     parser.add_argument("--files", type=int, default=5000)
     parser.add_argument("--member", action="store_true", help="instead of the administrator")
+    parser.add_argument("--flat", action="store_true")
     parser.add_argument("--first-port", type=int)
     options = parser.parse_args()
     with household.stopped_copy(options.directory, options.first_port) as node:
         probe = SyncProbe(node.directory, 0)
         os.environ.update(probe.environment)
         node.start()
-        measure(node, probe, options.files, member_of(node) if options.member else node.console())
+        measure(node, probe, options)
 
 
 if __name__ == "__main__":
