@@ -86,7 +86,8 @@ class IndexQueries:
             return [] if response is None else [response]
         if readers is None:
             return []
-        calls = [asyncio.create_task(self._call(n, bucket, query, build)) for n in readers.nodes]
+        nodes = filter(self._tables.cluster.is_up, readers.nodes)
+        calls = [asyncio.create_task(self._call(node, bucket, query, build)) for node in nodes]
         found: list[Any] = []
         try:
             with suppress(TimeoutError):
@@ -99,7 +100,7 @@ class IndexQueries:
                                 return [[[p for each in same for p in each[0]], *response[1:]]]
                         if len(found) + len(calls) - count < readers.needed:
                             break
-                        if found and count == readers.needed and limit.when() is None:
+                        if count == readers.needed:
                             limit.reschedule(asyncio.get_running_loop().time() + AGREEMENT_SECONDS)
         finally:
             await cancel_and_wait(*calls)
@@ -111,10 +112,12 @@ class IndexQueries:
             if node == tables.layout.node:
                 return await self._respond(bucket, query, build)
             payload = [tables.layout.lookup.versions[-1], bucket, build, query]
-            return (await tables.cluster.call(node, QUERY, payload, timeout=CALL_SECONDS)).payload
+            match (await tables.cluster.call(node, QUERY, payload, timeout=CALL_SECONDS)).payload:
+                case [list(keys), int(read), list(answer), *_] if {*map(type, keys)} <= {bytes}:
+                    return [keys, read, answer]
         except NodeError as error:  # If the cause lasts, the scan reports it.
             log.debug("node %s gives no answer from its index: %s", node.hex()[:16], error)
-            return None
+        return None
 
     async def _on_query(self, request: RpcRequest) -> Any:
         match request.payload:
@@ -154,12 +157,13 @@ class IndexQueries:
         return is_complete and tables.active.stores(partition_of(bucket))
 
     async def _build(self, bucket: BucketId) -> None:
-        if bucket in self._builds or len(self._builds) >= BUILDS_MAX:
+        is_busy = bucket in self._builds or len(self._builds) >= BUILDS_MAX
+        if is_busy or self._tables.replica.is_nearly_full:
             return
         if (task := self._start(partial(self._run_build, bucket))) is not None:
             self._builds[bucket] = task
             task.add_done_callback(lambda _: self._builds.pop(bucket))
-            counters = self._tables.durable().get(counter_row(bucket))
+            counters = await read_off_loop(self._tables.durable().get, counter_row(bucket))
             if counters is None or Counters.decode(counters).objects <= SMALL_OBJECTS:
                 await asyncio.wait([task], timeout=SMALL_SECONDS)
 

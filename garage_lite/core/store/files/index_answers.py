@@ -24,7 +24,7 @@ from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import ObjectVersion, thumbnail_of
-from garage_lite.core.model.ordering import Order, Search
+from garage_lite.core.model.ordering import SORTS, Order, Search
 from garage_lite.core.model.rowkeys import FOLDER_END, INDEXED_NAME_AT, after_prefix, object_prefix
 from garage_lite.core.store.files.bin import BinView, Collector
 from garage_lite.core.store.files.search import ENTRIES_MAX, View
@@ -49,20 +49,33 @@ async def evaluate(replica: Replica, bucket: BucketId, query: list[Any]) -> tupl
     reader = _Reader(replica, bucket)
     try:
         match query:
-            case [0, list() as prefixes, position, folder, sort, descending, words, *more]:
-                after, limit = tuple(more[:2]), more[2]
-                view = View(folder, Order(sort, descending), Search(words), after, limit)
-                answer = await _Entries(reader, view, position).answer(prefixes)
-            case [1, list() as prefixes, last, folder, words, within, rank, *_]:
+            case [0, prefixes, at, folder, sort, down, str(words), rank, key, int(limit), *_] if (
+                sort in SORTS and _is_valid(prefixes, folder, at, rank, key)
+            ):
+                view = View(folder, Order(sort, bool(down)), Search(words), (rank, key), limit)
+                answer = await _Entries(reader, view, at).answer(prefixes)
+            case [1, prefixes, last, folder, str(words), within, rank, *_] if _is_valid(
+                prefixes, folder, last, rank
+            ):
                 shown = BinView(folder, Search(words), within and Deletion.parse(within))
                 answer = await _bin(reader, prefixes, last, shown, rank)
-            case [2, list() as prefixes, *_]:
+            case [2, prefixes, *_] if _is_valid(prefixes, b""):
                 answer = list(await _usage(reader, prefixes))
             case _:
                 raise InvalidArgument("a peer sent a query that this node does not know")
     except (struct.error, LookupError, ValueError) as error:
         raise StorageFailed(f"a row of the file index can't be read: {error}") from error
-    return reader.read, answer
+    return reader.read - reader.hidden, answer
+
+
+def _is_valid(prefixes: Any, folder: Any, *more: Any) -> bool:
+    """An error that a malformed query causes later would be taken for damage."""
+    return (
+        isinstance(prefixes, list)
+        and all(isinstance(each, bytes) for each in (folder, *prefixes, *more))
+        and folder[-1:] in (b"", b"/")
+        and all(each.startswith(folder) for each in prefixes)
+    )
 
 
 class _Reader:
@@ -70,6 +83,8 @@ class _Reader:
         self._replica, self._bucket = replica, bucket
         self.base = index.prefix_of(bucket, b"")
         self.read = self._lookups = 0
+        self.hidden = 0
+        """The part of `read` that would reveal deleted files, or the inside of subfolders."""
         self.position = b""
         """The row key from which `chunks` continues. A caller may advance it."""
 
@@ -175,7 +190,9 @@ class _Entries:
                     usage = index.sum_of([own] if own else [])
                     self._found = earlier + usage.objects - usage.folder_markers
                     return True
-                if reader.read >= ROWS_MAX:
+                # The position must not name a folder that has only deleted files.
+                is_shown = prefix.startswith(index.ENTRY) or index.has_objects(values[-1])
+                if reader.read >= ROWS_MAX and is_shown:
                     return False
         return True
 
@@ -197,7 +214,7 @@ class _Entries:
 
     def _folders(self, keys: list[bytes], values: list[bytes]) -> None:
         view, reader = self._view, self._reader
-        at, start = 0, INDEXED_NAME_AT + len(view.folder)
+        at, start, earlier = 0, INDEXED_NAME_AT + len(view.folder), self._found
         while at < len(keys):
             key, value = row = keys[at], values[at]
             has_objects = index.has_objects(value)
@@ -209,6 +226,7 @@ class _Entries:
                 self._add(view.order.of_folder(key[start:end]), key[INDEXED_NAME_AT:end], row)
                 past = after_prefix(key[:end])
                 at, reader.position = bisect_left(keys, past, at), max(reader.position, past)
+        reader.hidden += len(keys) - (self._found - earlier)
 
     def _files(self, keys: list[bytes], values: list[bytes]) -> None:
         """Most rows are only counted, which takes no Python statement for each."""

@@ -242,7 +242,14 @@ class Rights:
         is_person = self.principal.kind in (Kind.ADMINISTRATOR, Kind.ACCOUNT)
         if not is_person or self.may_be_denied(action):
             return None
-        prefixes = scope.outermost
+        prefixes, member = scope.outermost, self._member
+        for each in member.policy(self.bucket).statements if member else ():
+            for test in each.conditions if action in each.actions and not each.deny else ():
+                # Only a pattern that ends with a wildcard holds for all subfolders too.
+                is_deep = test.operator == "StringLike" and all(v[-1:] == "*" for v in test.values)
+                is_partial = test.key == conditions.PREFIX and not is_deep
+                if is_partial and any(test.holds([one.decode()]) for one in prefixes):
+                    return None
         return prefixes if all(self.may_list(one, action, deep=True) for one in prefixes) else None
 
     @property

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64decode, urlsafe_b64encode
 from typing import Any, Final
 
 from aiohttp import web
@@ -71,7 +71,7 @@ def _position(token: str | None) -> ListMarker | bytes:
     if not token or not token.startswith(_IN_INDEX):
         return decode_token(token) if token else START
     try:
-        return urlsafe_b64decode(token.removeprefix(_IN_INDEX))
+        return b64decode(token.removeprefix(_IN_INDEX), b"-_", validate=True)
     except ValueError as error:
         raise bad_request("`from` must be the `next` of the previous response") from error
 
