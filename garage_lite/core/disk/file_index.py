@@ -6,13 +6,15 @@ sake: the write discards the index instead, and the next reader has it built aga
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.errors import StorageFailed
+from garage_lite.core.errors import NodeError, StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KIB, TRANSACTION_BYTES_MAX
 from garage_lite.core.model.rowkeys import (
@@ -80,6 +82,9 @@ class FileIndexes:
     ) -> list[Row]:
         if (position := self._positions.get(bucket)) is None:
             position = self.position(bucket, self._latest)
+            if not position and self._latest.get(prefix_of(bucket, STATE)):
+                with suppress(NodeError):  # A build frees the space too, but may never come.
+                    self._drop(bucket).add_done_callback(asyncio.Future.exception)
             # A state that is not durable yet may still be refused.
             if position in (b"", COMPLETE) and position == self.position(bucket, self._store):
                 if len(self._positions) >= _REMEMBERED_MAX:
@@ -94,17 +99,17 @@ class FileIndexes:
     def _discarded(self, bucket: BucketId, why: str) -> Row:
         log.info("The file index of bucket %s will be built again: %s", bucket.hex()[:16], why)
         self._positions.pop(bucket, None)
-        return prefix_of(bucket, STATE), None
+        return prefix_of(bucket, STATE), b"-"  # It has no epoch, so the next write drops the rows.
 
     async def discard(self, bucket: BucketId, why: str) -> None:
         """Remove a bucket's index. Raises DiskFull, StorageFailed or Unavailable."""
         self._discarded(bucket, why)
         await self._drop(bucket)
 
-    async def _drop(self, bucket: BucketId) -> None:
+    def _drop(self, bucket: BucketId) -> asyncio.Future[None]:
         start = prefix_of(bucket, b"")
         self._positions.pop(bucket, None)
-        await self._store.drop_range(start, after_prefix(start))
+        return self._store.drop_range(start, after_prefix(start))
 
     async def build_step(self, bucket: BucketId) -> bool:
         """Index some more keys, and return whether the index is complete.

@@ -229,8 +229,9 @@ class IndexChanges:
             if count == keys_max or bytes_max <= 0:
                 return after_bucket(prefix)
             name = object_name_of_prefix(prefix)
-            self._change(name, _NOTHING, indexed(self._base, name, own))
-            bytes_max -= 3 * len(prefix)
+            self._change(name, _NOTHING, found := indexed(self._base, name, own))
+            usage = Usage._make(found.usage)  # Old versions add no bytes, but take time.
+            bytes_max -= 3 * len(prefix) + 64 * (usage.old_versions + usage.delete_markers)
         return COMPLETE
 
     def _change(self, name: bytes, was: Indexed, now: Indexed) -> None:

@@ -26,13 +26,14 @@ from garage_lite.core.disk.high_water import (
     unknown_packs,
     write_mark,
 )
-from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.disk.losses import LossRecord, read_losses
 from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.errors import DamagedRow, DiskNotResponding, NodeError
 from garage_lite.core.health.disks import SLOW_SECONDS, STALL_SECONDS
+from garage_lite.core.health.losses import LossKind
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import in_background
 
@@ -100,6 +101,9 @@ class HighWaterMarks:
         self.epoch = self.epoch or now_us.to_bytes(EPOCH_BYTES)
 
     def _last_epoch(self, position: Position) -> bytes:
+        # A doctor that has dropped only derived rows leaves no other trace, in any release.
+        if LossKind.REPAIRED in {one.kind for one in read_losses(self._files, self._metadata_dir)}:
+            return b""
         try:
             has_run_last = ran_last(self._files, self._metadata_dir, position)
             return read_epoch(self._files, self._metadata_dir) if has_run_last else b""

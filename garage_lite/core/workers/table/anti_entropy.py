@@ -37,6 +37,7 @@ from garage_lite.core.errors import DamagedRow, Unavailable
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.trackers import Tracker
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.sync.digest import SHARDS, Shard
 from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
 from garage_lite.core.tasks import gather_or_cancel, wait_for_event
@@ -63,9 +64,9 @@ async def drop_rows(store: MetadataStore, shard: Shard) -> None:
 
     Writers see the drop immediately, and it is durable on return. Raises DiskFull or StorageFailed.
     """
-    await asyncio.gather(
-        *(store.drop_partition(t, shard.partition) for t in GROUP_TABLES[shard.group])
-    )
+    # A crash between the records must not leave a file index without its objects.
+    tables = sorted(GROUP_TABLES[shard.group], key=lambda table: table != Table.FILE_INDEX)
+    await asyncio.gather(*(store.drop_partition(table, shard.partition) for table in tables))
 
 
 ROUND_SECONDS: Final = 600.0
