@@ -54,6 +54,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_absences.py",
         "tests/sim/cases/test_missed_collections.py",
         "tests/sim/cases/test_catch_up.py",
+        "tests/sim/cases/test_file_index.py",
         "tests/sim/cases/test_first_copy.py",
         "tests/sim/cases/test_forwarding.py",
         "tests/sim/cases/test_healing.py",

@@ -57,6 +57,7 @@ def check_reading(visitor, bucket):
     assert len(visitor.ask("GET", path, prefix="a/")["objects"]) == 2
     assert visitor.ask("GET", "/api/search", search="big")["buckets"][bucket]["total"] == 1
     assert b"a/big" in visitor.call("GET", f"{path}/sorted", folder="a/", sort="size").body
+    assert visitor.ask("GET", f"{path}/size", folder="a/")["files"] == 2
     assert b"gone" in visitor.call("GET", f"{path}/bin").body
     assert visitor.call("GET", f"{path}/content", key="a/big").body == BIG
     old = visitor.ask("GET", f"{path}/versions", key="a/note")["versions"][1]["version"]
@@ -98,6 +99,7 @@ def test_a_home_reads_its_files_while_the_others_are_silent(tmp_path):
             ann.ask("PUT", f"{path}/content", content, key=name)
         ann.ask("POST", f"{path}/delete", {"keys": ["gone"]})
         link = ann.ask("POST", f"{path}/links", {"seconds": 900}, key="a/note")
+        cluster.until(lambda: ann.ask("GET", f"{path}/size")["isWhole"])  # It has an index.
         written_ms = wait_for_complete_copy(cluster, home)
         assert banner(owner) is None
 

@@ -11,6 +11,7 @@ from garage_lite.core.lsm.bloom import CheckedFilter
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from tests.disks.hung_node import faulty_host, hung_node
 from tests.services.backup.world import content
+from tests.sim.index import ENTRIES, Question, ask
 from tests.waiting import until_async
 
 
@@ -114,6 +115,26 @@ async def test_a_disk_that_spins_up_delays_requests_and_leaves_the_loop_free(hos
         version, page, _ = await asyncio.gather(*tasks)
         assert (version.size, len(page.entries)) == (900, 40)
         assert box.disk().state is DiskState.WORKING
+
+
+async def test_a_query_of_the_file_index_leaves_the_loop_free_and_keeps_the_index(host, caplog):
+    caplog.set_level("INFO", "garage_lite.core.disk.file_index")
+    faulty = host.files.disk("/node/meta")
+    async with hung_node(host) as box:
+        await box.put(a=b"first")
+        question = Question(ENTRIES, await box.bucket())
+        before = await ask(box.node, question)
+        await box.node.metadata.flush()
+        await forget_cached_rows(box)
+        faulty.hang()
+        asking = asyncio.create_task(ask(box.node, question))
+        await box.stall(faulty)
+        with pytest.raises(DiskNotResponding):
+            await asking
+        faulty.recover()
+        await at_rest(box)
+        assert await ask(box.node, question) == (before.value, False)
+        assert "built again" not in caplog.text
 
 
 async def forget_cached_rows(box):

@@ -10,7 +10,12 @@ import pytest
 
 from tests.seeds import SEED_OFFSET, seeds
 from tests.sim.folders.model import ADMIN, EDIT, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
-from tests.sim.folders.mutants import ANY_WRITER_REMOVES, MUTANTS, REMOVED_BEFORE_COPY
+from tests.sim.folders.mutants import (
+    ANY_WRITER_REMOVES,
+    DISPUTES_DROPPED,
+    MUTANTS,
+    REMOVED_BEFORE_COPY,
+)
 from tests.sim.folders.simulated import scripted, simulate
 from tests.sim.folders.story import Story
 
@@ -88,6 +93,23 @@ def test_a_deliberate_fault_is_found(name: str) -> None:
 def test_a_source_that_is_removed_before_its_copy_is_found() -> None:
     with REMOVED_BEFORE_COPY, pytest.raises(AssertionError, match=r"\(None, \(\d,\)\)"):
         cut_power_at_each_point("move", (PLAIN, FAMILY))
+
+
+def test_the_index_is_compared_with_a_replica_that_is_behind() -> None:
+    async def script(story: Story) -> None:
+        driver = story.driver
+        with story.explained():
+            await story.fill()
+            driver.cluster.nodes[2].kill(power=True)
+            await driver.until_serving()
+            for step in (story.upload, story.delete, story.upload, story.move, story.upload) * 2:
+                await step()
+                await story.check()
+        assert driver.indexes.times_behind >= 2
+
+    scripted(script, nodes=3)
+    with DISPUTES_DROPPED, pytest.raises(AssertionError, match="the index and a scan differ"):
+        scripted(script, nodes=3)
 
 
 def test_only_some_writers_delete_permanently() -> None:

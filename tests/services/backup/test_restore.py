@@ -25,6 +25,7 @@ from tests.services.backup.varied_data import (
     write_varied,
 )
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, SimHost, content
+from tests.sim.index import SIZE, Question, ask
 
 PAST_DELETION = 700
 """Seconds after which a block that nothing holds has been deleted."""
@@ -42,6 +43,22 @@ async def test_a_restored_node_has_its_objects_key_and_settings():
     assert (done.generation.summary.objects, done.generation.summary.hostname) == (4, "attic")
     assert done.node == host.read("/node/meta/node_key.pub").hex()
     assert not [name for name in host.files.names("/node/meta") if "backup-snapshot" in name]
+
+
+@simulated
+async def test_the_file_index_is_left_out_and_built_again():
+    host = SimHost()
+    async with host.running() as running:
+        await running.put(a=b"one", b=b"two")
+        size = Question(SIZE, await running.bucket())
+        await ask(running.node, size)
+        assert rows_of(running.node, Table.FILE_INDEX)
+        await running.back_up()
+    other = host.new_machine()
+    await other.restore()
+    async with other.running() as running:
+        assert not rows_of(running.node, Table.FILE_INDEX)
+        assert await ask(running.node, size) == ((2, 6), False)
 
 
 @simulated

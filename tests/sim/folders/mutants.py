@@ -7,14 +7,16 @@ from unittest.mock import patch
 
 from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.objects import thumbnail_of
-from garage_lite.core.store.files import transfer
+from garage_lite.core.store.files import indexed, transfer
 from garage_lite.core.store.files.following import Fate, Plan
 from garage_lite.core.store.files.history import History
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import ShareLinks
+from garage_lite.core.table import file_index
 from tests.objects import Bytes
 
 _move, _pack = transfer.Transfers.move, Plan.pack
+_ranks_of = file_index.ranks_of
 
 
 async def _leave_history(*_: Any) -> None:
@@ -44,6 +46,11 @@ def _all_follow(plan: Plan) -> dict[str, str]:
     return dict.fromkeys(_pack(plan), Fate.FOLLOWS) if plan.doubts else _pack(plan)
 
 
+def _always_descending(order: Any, *arguments: Any) -> list[bytes]:
+    return _ranks_of(order._replace(descending=True), *arguments)
+
+
+DISPUTES_DROPPED: Final = patch.object(indexed, "_current", _nothing)
 REMOVED_BEFORE_COPY: Final = patch.object(transfer.Transfers, "move", _remove_first)
 ANY_WRITER_REMOVES: Final = patch.object(History, "remove_version", _remove_any)
 MUTANTS: Final = {
@@ -62,6 +69,14 @@ MUTANTS: Final = {
     "access follows into a merge although it should end": (
         patch.object(Plan, "pack", _all_follow),
         "reaches",
+    ),
+    "the index sorts in one direction only": (
+        patch.object(file_index, "ranks_of", _always_descending),
+        "the index and a scan differ",
+    ),
+    "the index takes every deletion for a client's": (
+        patch.object(file_index, "cause_of", lambda _, mtime_ms: ("other", mtime_ms)),
+        "the index and a scan differ",
     ),
     "a search leaves the member's folders": (
         patch.object(Listable, "shows", lambda *_: True),

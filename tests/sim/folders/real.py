@@ -4,9 +4,10 @@ S3, and links their pages."""
 from __future__ import annotations
 
 import http.client
+import random
 import re
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import closing
 from html import unescape
 from itertools import count
@@ -15,16 +16,21 @@ from typing import Any, Final
 from urllib.parse import parse_qs, quote, urlsplit
 from xml.etree import ElementTree  # noqa: TID251
 
+from garage_lite.web.console.objects.sorted_listing import SCREEN_ENTRIES
 from garage_lite.web.s3.auth.signer import Signer, query_string
 from tests.e2e.conftest import ConsoleNode
 from tests.process import REGION
 from tests.sim.folders import model
+from tests.sim.folders.indexes import EVERY_FILE, Screen, screens
 from tests.sim.folders.model import ADMIN, KEY, VISITOR, Job, Place
 from tests.sim.folders.story import Progress
+from tests.sim.index import BIN, ENTRIES, SIZE
 from tests.waiting import until
 from tests.web.console.visitor import new_member
 
 REFUSALS: Final = (400, 403, 404, 405, 409)
+_FROM_FIRST_KEY, _FROM_FIRST_VERSION = "aQ==", "other-0-0.."
+"""Positions that only a scan can continue from."""
 _VERSIONING: Final = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 _ENCRYPTION: Final = (
     b"<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>"
@@ -49,6 +55,8 @@ class Real:
         self.addresses = (f"127.0.{n // 250}.{2 + n % 250}" for n in count())
         """A node slows down an address that asks for many unknown links."""
         self._job = ""
+        self._random = random.Random("indexes")
+        self._has_indexes = False
         self.users = {name: new_member(node, name) for name in model.MEMBERS}
         self.users[ADMIN] = new_member(node, "root", administrator=True)
         self.key = self.users["ann"].ask("POST", "/v2/CreateKey", {"name": "phone"})
@@ -100,6 +108,10 @@ class Real:
 
     async def restart(self, how: str) -> None:
         getattr(self.node, how)()
+        self.start_node()
+        assert not self._has_indexes or all(self.indexed_buckets()), "an index was lost"
+
+    def start_node(self) -> None:
         self.node.start()
         for name, user in self.users.items():
             if user.status != 200:
@@ -192,6 +204,55 @@ class Real:
             return _Console(self, who) if who in self.users else _Link(self, self.links[who])
 
         return await work(reader)
+
+    def indexed_buckets(self) -> list[bool]:
+        """Return whether each bucket has a valid index, and build none."""
+        answers = (
+            self.console(ADMIN, "GET", each, "/sorted", asIs=1, screen=1) for each in model.BUCKETS
+        )
+        return [each.json["limit"] == SCREEN_ENTRIES for each in answers]
+
+    async def compare_index(self, state: model.Model, folders: Collection[Place]) -> None:
+        if not self._has_indexes:
+            for bucket in model.BUCKETS:
+                self.console(ADMIN, "GET", bucket, "/size")
+            self._has_indexes = until(lambda: all(self.indexed_buckets()))
+        for screen in screens(state, folders, self._random):
+            found, scanned = self._both(screen)
+            assert found == scanned, f"the index and a scan differ in {screen}"
+        assert "will be built again" not in self.node.log.read_text()
+
+    def forget_indexes(self) -> None:
+        self._has_indexes = False
+
+    def _both(self, screen: Screen) -> tuple[Any, Any]:
+        """Return the index's answer and a scan's."""
+        who, kind, (bucket, folder), words, order = screen
+
+        def get(path: str, **query: str) -> Any:
+            answer = self.console(who, "GET", bucket, path, folder=folder, **query)
+            return answer and answer.json
+
+        if kind == ENTRIES:
+            query = {"search": words, "sort": order.sort, "descending": "1" * order.descending}
+            query["screen"] = "1"  # Only the index lowers its limit for that.
+            both = get("/sorted", **query), get("/sorted", **query, **{"from": _FROM_FIRST_KEY})
+            assert not both[0] or [each["limit"] for each in both] == [SCREEN_ENTRIES, 1000]
+            return tuple(each and (each["entries"], each["found"]) for each in both)
+        if kind == BIN:
+            start = {"from": _FROM_FIRST_VERSION}
+            both = get("/bin", search=words), get("/bin", search=words, **start)
+            if both[0] and not words:  # A scan also reads the files that are not deleted.
+                assert both[0]["read"] == sum(each["files"] for each in both[0]["entries"])
+            return tuple(each and (each["entries"], each["found"]) for each in both)
+        if kind == SIZE:
+            size = get("/size")
+            every = get("/sorted", search=EVERY_FILE, **{"from": _FROM_FIRST_KEY})
+            assert not size or (size["isWhole"] and size["isExact"])
+            scanned = every and (every["found"], sum(each["size"] for each in every["entries"]))
+            return size and (size["files"], size["size"]), scanned
+        usage = f"GetBucketVersionUsage?bucketId={self.ids[bucket]}"
+        return self.node.asked(usage), self.node.asked(f"{usage}&after=..")
 
     async def expect_usage(self, bucket: str, size: int) -> None:
         assert self.node.asked(f"GetBucketInfo?id={self.ids[bucket]}")["bytes"] == size

@@ -50,10 +50,12 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
 from tests.objects import Bytes
 from tests.sim.folders import model
+from tests.sim.folders.indexes import Indexes
 from tests.sim.folders.model import ADMIN, KEY, VISITOR, Job, Place
 from tests.sim.folders.story import Progress, Story
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import run
+from tests.sim.index import counted_builds
 from tests.waiting import until_async
 
 CLIENT: Final = Client("192.0.2.1")
@@ -71,7 +73,7 @@ def scripted(script: Callable[[Story], Awaitable[None]], seed: int = 0, nodes: i
     async def main() -> None:
         cluster = Cluster(asyncio.get_running_loop(), seed, nodes, nodes)
         await cluster.start()
-        story = Story(driver := Simulated(cluster), seed)
+        story = Story(driver := Simulated(cluster, builds), seed)
         driver.tell = story.tell
         await driver.set_up()
         await script(story)
@@ -83,6 +85,7 @@ def scripted(script: Callable[[Story], Awaitable[None]], seed: int = 0, nodes: i
         patch.object(tasks.Task, "width", WIDTH),
         patch.object(tasks.Deletion, "width", WIDTH),
         patch.object(tasks.Restoring, "width", WIDTH),
+        counted_builds() as builds,
     ):
         run(main(), seed)
 
@@ -126,8 +129,9 @@ class Simulated:
     hides_buckets = False
     tell: Callable[..., None]
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, builds: Any) -> None:
         self.cluster, self.machine = cluster, cluster.nodes[0]
+        self.indexes = Indexes(self, builds)
         self.random = random.Random(f"nodes {cluster.seed}")
         self.principals = {
             ADMIN: Principal.of_user("", CLIENT),
@@ -147,6 +151,7 @@ class Simulated:
     async def set_up(self) -> None:
         await asyncio.sleep(5)  # The nodes learn each other's feature level.
         await self.machine.run(self._set_up)
+        await self.indexes.build()
 
     async def _set_up(self, node: Node) -> None:
         for name in model.BUCKETS:
@@ -174,7 +179,7 @@ class Simulated:
             await (
                 machine.start() if down else self._end(machine, self.random.choice(self.restarts))
             )
-            await self._until_serving()
+            await self.until_serving()
         self.machine = self.random.choice(cluster.up())
         await asyncio.sleep(0.1)
 
@@ -188,9 +193,9 @@ class Simulated:
         """The node's job stays where it was interrupted until `resume`."""
         await self._end(self.machine, how)
         await self.machine.start()
-        await self._until_serving()
+        await self.until_serving()
 
-    async def _until_serving(self) -> None:
+    async def until_serving(self) -> None:
         async def is_serving(node: Node) -> bool:
             with suppress(Unavailable):
                 await node.catalog.fetch_latest()
@@ -359,6 +364,9 @@ class Simulated:
             return await work(lambda who: _Reader(partial(self.files, store, who)))
 
         return await self.random.choice(self.cluster.up()).run(inside)
+
+    async def compare_index(self, state: model.Model, folders: Any) -> None:
+        await self.indexes.compare(state, folders, _Remembered)
 
     async def expect_usage(self, bucket: str, size: int) -> None:
         async def usage() -> int:

@@ -87,7 +87,7 @@ class Story:
             self.restart: 1,
         }
         with self.explained():
-            await self._fill()
+            await self.fill()
             for step in self.random.choices(list(weights), list(weights.values()), k=count):
                 told = len(self.steps)
                 await self.driver.next_step()
@@ -106,7 +106,7 @@ class Story:
     def tell(self, *words: object) -> None:
         self.steps.append(" ".join(map(str, words)))
 
-    async def _fill(self) -> None:
+    async def fill(self) -> None:
         await self.driver.set_quota(QUOTA)
         for bucket, count in ((FAMILY, 9), (SECRET, 3), (PLAIN, 5)):
             for _ in range(count):
@@ -403,6 +403,7 @@ class Story:
             for who, buckets in self._principals().items():
                 await self._compare(who, reader(who), buckets)
 
+        await self.driver.compare_index(self.model, self.survey.folders)
         await self.driver.look(compare)
         for bucket in BUCKETS:
             await self.driver.expect_usage(bucket, self._size(self.model, bucket))

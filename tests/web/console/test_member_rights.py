@@ -1,5 +1,6 @@
 """Calls every declared operation and console route as a member."""
 
+import base64
 import io
 import json
 import re
@@ -12,6 +13,7 @@ from garage_lite.core.store.bucket_settings import SETTINGS
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.console.routes import MODULES
 from tests.e2e.browser import PASSWORD
+from tests.waiting import until
 from tests.web.console.reserved import ADMIN_OPERATIONS, ADMIN_ROUTES, PUBLIC_ROUTES
 from tests.web.console.visitor import Visitor, link_status, new_member
 
@@ -261,3 +263,25 @@ def test_a_search_and_the_bin_hide_what_a_member_may_not_list(node, home):
         assert sam.call("GET", f"{at}/bin", folder=folder).status == 403
     for bad in ({"deletion": "job-1"}, {"from": "x"}, {"afterRank": "g"}, {"folder": "b"}):
         assert sam.call("GET", f"{at}/bin", **bad).status == 400
+
+
+def test_no_malformed_position_or_search_costs_the_file_index(node, home):
+    def status(route, **query):
+        return home.admin.call("GET", f"{home.files}/{route}", **query).status
+
+    until(lambda: home.admin.ask("GET", f"{home.files}/size")["isWhole"])
+    refused = [{"from": each} for each in ("x", ".A", ".!!!!", ".é", "....")]
+    for route in ("sorted", "bin"):
+        for query in (*refused, {"afterRank": "0"}, {"afterRank": "é"}):
+            assert status(route, **query) == 400, (route, query)
+        for rank in ("00", "01", "ff" * 900):
+            assert status(route, afterRank=rank, afterName="\0") == 200
+        for words in ("\0", " ", "/", "\u0301", b"\xff", "\ufdfa" * 300):
+            assert status(route, search=words) == 200
+    for position in (b"\0", b"\1\0", b"\1\xff\0", b"\2ann/\xff", b"\3", b"\xff" * 3000):
+        token = "." + base64.urlsafe_b64encode(position).decode()
+        for words in ("", "n"):
+            assert status("sorted", search=words, **{"from": token}) == 200
+    assert status("bin", deletion=f"job-{'9' * 18}-{'9' * 18}", **{"from": ".6600."}) == 200
+    assert status("size", **{"from": "x"}) == 400
+    assert "will be built again" not in node.log.read_text()
