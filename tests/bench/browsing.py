@@ -9,16 +9,18 @@ of it. Figures are CPU time of the node. A release without the index skips what 
 from __future__ import annotations
 
 import argparse
+import hashlib
 import itertools
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import quote
 
 from tests.bench.household import BUCKET, FLAT_FOLDER, Console, Household, files, running_copy
+from tests.bench.wire import Request, drive, request
 
 REPEATS = 3
-PUTS, CLIENTS, ROUNDS = 2400, 16, 3
+PUTS, CONNECTIONS, ROUNDS = 10_000, 64, 3
 
 
 def stretches(console: Console, path: str, **query: object) -> list[dict]:
@@ -83,17 +85,23 @@ def small_puts(node: Household, console: Console) -> None:
     console.get(f"/api/objects/{bucket}/sorted", folder="")
     names = [each.key for each in itertools.islice(files(node.count), PUTS * ROUNDS)]
 
-    def upload(bucket: str, keys: list[str]) -> None:
-        with node.s3() as s3:
-            for key in keys:
-                assert s3.call("PUT", bucket, key, body=bytes(1000)).status == 200
+    signer, body = node.signer(node.key), bytes(1000)
+    digest, dated = hashlib.sha256(body).hexdigest(), {"x-amz-meta-mtime": "1700000000.5"}
+
+    def put(bucket: str, key: str) -> Request:
+        path = quote(f"/{bucket}/{key}")
+        return Request(
+            request("PUT", path, signer.sign("PUT", path, "", digest, dated), body), body
+        )
 
     for start, name in itertools.product(range(0, len(names), PUTS), spent):
-        shares = [names[start + n : start + PUTS : CLIENTS] for n in range(CLIENTS)]
-        with ThreadPoolExecutor(CLIENTS) as pool:
-            before = node.cpu_seconds()
-            list(pool.map(upload, [name] * CLIENTS, shares))
-            spent[name] += node.cpu_seconds() - before
+        requests, before = (
+            [put(name, key) for key in names[start : start + PUTS]],
+            node.cpu_seconds(),
+        )
+        drive(("127.0.0.1", node.s3_port), CONNECTIONS, requests)
+        wait_until_idle(node)
+        spent[name] += node.cpu_seconds() - before
     for name, cpu in spent.items():
         print(f"PUT of 1 KB, {name + ' bucket':<21}{cpu / len(names) * 1e6:7.0f} µs", flush=True)
 
