@@ -46,6 +46,8 @@ from tests.sim import index
 from tests.sim.cases import losses
 from tests.sim.cases.limited_space import limit
 from tests.sim.cases.scripted import ABSENT, ROUND_TRIP, VERSIONED, run_on
+from tests.sim.folders.model import ADMIN, FAMILY, Job, Place
+from tests.sim.folders.simulated import Simulated
 from tests.sim.harness import cluster as harness
 from tests.sim.harness.loop import fast_forward
 from tests.sim.index import BIN, ENTRIES, SIZE, USAGE, Question, has_index
@@ -76,10 +78,10 @@ def warnings(caplog):
     return [each.getMessage() for each in caplog.records if each.levelno >= logging.WARNING]
 
 
-async def put_keys(sim, keys):
+async def put_keys(sim, keys, bucket=VERSIONED):
     for at in range(0, len(keys), 50):
         some = keys[at : at + 50]
-        await sim.run(lambda n, some=some: asyncio.gather(*(put(n, VERSIONED, k, k) for k in some)))
+        await sim.run(lambda n, some=some: asyncio.gather(*(put(n, bucket, k, k) for k in some)))
 
 
 async def delete_keys(sim, keys):
@@ -563,6 +565,25 @@ def test_the_index_follows_requests_and_repairs_with_many_long_keys(monkeypatch,
         assert all(has_index(sim, ID) and not index.index_rows(sim, ID) for sim in cluster.nodes)
 
     run_on(test)
+    assert not discards(caplog)
+
+
+def test_the_index_follows_folder_jobs_with_many_long_keys(monkeypatch, caplog):
+    monkeypatch.setattr(harness, "LOG_FILE_BYTES", 2048 * KIB)
+
+    async def test(cluster):
+        (sim,), old, new = cluster.nodes, Place(FAMILY, "f/"), Place(FAMILY, "g/")
+        with index.counted_builds() as builds:
+            await (driver := Simulated(cluster, builds)).set_up()
+        bucket = sim.running.catalog.resolve(FAMILY)
+        await put_keys(sim, long_keys(1000), bucket)
+        jobs = Job("move", ADMIN, old, new), Job("delete", ADMIN, new), Job("restore", ADMIN, new)
+        for job in jobs:
+            await driver.start(job)
+            assert await driver.finish() == (1000, True, 0)
+            index.assert_follows_objects(sim, bucket.id)
+
+    run_on(test, nodes=1, copies=1)
     assert not discards(caplog)
 
 
