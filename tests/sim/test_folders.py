@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
 from tests.seeds import SEED_OFFSET, seeds
+from tests.sim.folders.indexes import Indexes
 from tests.sim.folders.model import ADMIN, EDIT, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
 from tests.sim.folders.mutants import (
     ANY_WRITER_REMOVES,
@@ -84,7 +87,9 @@ def test_a_merge_that_is_canceled_before_its_first_file_gives_no_access() -> Non
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_deliberate_fault_is_found(name: str) -> None:
     fault, message = MUTANTS[name]
-    with fault, pytest.raises(AssertionError) as found:
+    # The model must find the other faults without the comparison of the index.
+    alone = nullcontext() if "index" in message else patch.object(Indexes, "compare")
+    with fault, alone, pytest.raises(AssertionError) as found:
         for seed in range(12):
             simulate(seed, 1, STEPS)
     assert re.search(message, str(found.value))
