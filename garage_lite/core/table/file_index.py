@@ -125,18 +125,23 @@ def names_of(keys: Sequence[bytes], values: Sequence[bytes]) -> list[bytes]:
     return [k[len(k) - 256 * v[8] - v[9] :] for k, v in zip(keys, values, strict=True)]
 
 
+def are_files(values: Sequence[bytes]) -> list[int]:
+    """Return for each entry whether it has a name, unlike a folder's marker."""
+    return [value[9] or value[8] for value in values]
+
+
 def ranks_of(order: Order, at: int, keys: Sequence[bytes], values: Sequence[bytes]) -> list[bytes]:
     """Return `order.of_file` for entries whose stored rank begins at `at`, at a fifth of the cost.
 
     Every order consists of the same parts, which are stored inverted.
     """
     start = at + (1 if order.sort == "modified" else _NUMBER_END)
-    size = 8 if order.sort == "size" else 0
-    rows = zip(keys, values, strict=True)
-    ranks = [v[:size] + k[start : len(k) - 256 * v[8] - v[9]] for k, v in rows]
-    if order.descending:
-        return [b"\1" + rank for rank in ranks]
-    return [b"\1" + rank.translate(INVERTED) for rank in ranks]
+    size, table = 8 if order.sort == "size" else 0, None if order.descending else INVERTED
+    kind = b"\1".translate(table)
+    return [
+        (kind + v[:size] + k[start : -256 * v[8] - v[9] or None]).translate(table)
+        for k, v in zip(keys, values, strict=True)
+    ]
 
 
 class Indexed(NamedTuple):

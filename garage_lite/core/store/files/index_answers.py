@@ -232,15 +232,18 @@ class _Entries:
         """Most rows are only counted, which takes no Python statement for each."""
         folder, (last, _) = self._view.folder, self._view.after
         ranks = index.ranks_of(self._view.order, INDEXED_NAME_AT + len(folder) + 1, keys, values)
-        names = index.names_of(keys, values)
-        later = sorted([rank for rank in compress(ranks, names) if rank > last])
+        is_file = index.are_files(values)
+        later = sorted([rank for rank in compress(ranks, is_file) if rank > last])
         if len(later) >= self._limit:
             self._worst = min(self._worst, later[self._limit - 1])
         worst = self._worst
         self._found += len(later) - bisect_right(later, worst)
-        for at in [at for at, rank in enumerate(ranks) if last <= rank <= worst]:
-            if names[at]:  # The folder's own marker is not listed.
-                self._add(ranks[at], folder + names[at], (keys[at], values[at]))
+        first = [at for at, rank in enumerate(ranks) if last <= rank <= worst and is_file[at]]
+        keys, values = [keys[at] for at in first], [values[at] for at in first]
+        for at, name, key, value in zip(
+            first, index.names_of(keys, values), keys, values, strict=True
+        ):
+            self._add(ranks[at], folder + name, (key, value))
 
     def _matches(self, keys: list[bytes], values: list[bytes]) -> None:
         view, names = self._view, index.names_of(keys, values)
