@@ -247,6 +247,7 @@ def test_a_late_blind_write_is_replaced_by_one_that_names_it() -> None:
 
 def test_what_a_replica_accepted_makes_a_blind_write_late() -> None:
     async def test(w: Replicas) -> None:
+        w.has_blind_writers = True
         version = made(7, 2_000_000)
         row = object_row(PREFIX, version.timestamp)
         proposal = [name_of(row), [[row, version.encode()]], []]
