@@ -17,6 +17,8 @@ _NAME_BYTES_MAX: Final = 255
 """Names that agree for this long are in key order. This bounds the size of a rank."""
 _NUMBER: Final = re.compile(rb"0*([0-9]{1,200})")
 _ACCENTS: Final = re.compile("[\u0300-\u036f]")
+_PLAIN: Final = {"œ": "oe", "æ": "ae", "ø": "o", "ł": "l", "đ": "d", "\u2019": "'"}
+"""What people type for characters that Unicode does not decompose."""
 INVERTED: Final = bytes(range(255, -1, -1))
 
 
@@ -25,6 +27,8 @@ def folded(name: bytes) -> bytes:
     if name.isascii():
         return name.lower()
     text = unicodedata.normalize("NFKD", name.decode("utf-8", "replace")).casefold()
+    for special, plain in _PLAIN.items():
+        text = text.replace(special, plain)
     return _ACCENTS.sub("", text).encode()
 
 

@@ -43,6 +43,14 @@ def test_search_finds_parts_of_names_and_each_folder_once(query, expected):
     assert [found.decode() for path in paths for found in search.matches(path.encode())] == expected
 
 
+@pytest.mark.parametrize(
+    ("typed", "name"),
+    [("oeuvre", "Œuvre"), ("l'ete", "l\u2019été"), ("lodz", "Łódź"), ("aero", "Ærø")],
+)
+def test_search_finds_letters_that_a_keyboard_lacks(typed, name):
+    assert Search(typed).is_in(name.encode()) and Search(name).is_in(typed.encode())
+
+
 class ShortPages(Listing):
     async def objects(self, bucket, **options):
         return await super().objects(bucket, limit=4, **options)
