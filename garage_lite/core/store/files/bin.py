@@ -27,6 +27,7 @@ ROWS_MAX: Final = 500
 PAGES_MAX: Final = 40
 READ_US_MAX: Final = 500_000
 """A stretch reads no further page after this many pages or this much time."""
+_BY_NAME: Final = Order()
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class BinView:
 
     def shows(self, key: bytes, deletion: Deletion) -> bool:
         is_within = self.within is None or self.within.includes(deletion)
-        return is_within and self.search.is_in(key[len(self.folder) :])
+        return is_within and (not self.search or self.search.is_in(key[len(self.folder) :]))
 
     def folder_of(self, key: bytes) -> bytes | None:
         """Return the subfolder in whose rows a key belongs, if any. That is the outermost one
@@ -144,7 +145,8 @@ class Collector:
     def close(self, position: bytes) -> None:
         """Rank the rows of the current name, now that the scan has reached `position`."""
         name, stretch = self._name, self.stretch
-        ranked = [RankedRow(self._rank(row.deletion), name, row) for row in joined(self._open)]
+        rows = joined(self._open) if len(self._open) > 1 else self._open
+        ranked = [RankedRow(self._rank(row.deletion), name, row) for row in rows]
         self._open = []
         if name.endswith(b"/") and (self._start.startswith(name) or position.startswith(name)):
             stretch.parts += ranked
@@ -167,7 +169,7 @@ class Collector:
 
     def _rank(self, deletion: Deletion) -> bytes:
         name = self._name[len(self._view.folder) :]
-        by_name = Order().of_folder(name) if name.endswith(b"/") else Order().of_file(name, 0, 0)
+        by_name = _BY_NAME.of_folder(name) if name.endswith(b"/") else _BY_NAME.of_file(name, 0, 0)
         unique = blake2b(deletion.cause.encode() + name, digest_size=8).digest()
         return ((1 << 63) - deletion.last_ms).to_bytes(8) + by_name + unique
 

@@ -276,7 +276,9 @@ async def _bin(
             break
     stretch = collector.finish(following)
     for each in (*stretch.rows, *stretch.parts):
-        if (row := await reader.first_row(index.DELETED + each.row.path)) is not None:
+        rest = index.DELETED + each.row.path
+        value = None if rest.endswith(b"/") else await reader.get(rest)
+        if row := (reader.base + rest, value) if value else await reader.first_row(rest):
             await reader.confirmed(row[0][INDEXED_NAME_AT:], row)
     rows, parts = (
         [[rank, name, row.deletion.text, *row[1:]] for rank, name, row in some]
