@@ -279,6 +279,9 @@ def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
     expect(wide).to_have_attribute("title", re.compile(besides.replace(" ", r"\s")))
     expect(page.locator(".bucket-head")).to_contain_text(f"26 kB (plus {besides})")
     look(page, "folder-sizes")
+    for expected in (["wide", "small"], ["small", "wide"]):
+        page.get_by_role("button", name="Size").click()
+        expect(page.locator(".name-cell")).to_have_text(expected)
 
 
 def test_a_folder_is_not_called_empty_during_an_upload(page, node, client):

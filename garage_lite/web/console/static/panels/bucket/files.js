@@ -13,6 +13,7 @@ import { useBackToClose } from "./browser/back.js";
 import { downloadArchive } from "./browser/content.js";
 import { Dialogs } from "./browser/dialogs.js";
 import { useExistingFolder } from "./browser/folder-names.js";
+import { useFoldersBySize } from "./browser/folder-size.js";
 import { useFolder } from "./browser/folder.js";
 import { isGiven, isLost, ListingError } from "./browser/given.js";
 import { Grid } from "./browser/grid.js";
@@ -34,7 +35,8 @@ export function Tab({ bucket, query, reload }) {
   const options = useViewOptions(query.get("search") ?? "");
   const { order, setOrder, view } = options;
   const search = options.typed.trim();
-  const folder = useFolder(bucket.id, at, { search, ...order });
+  const listed = useFolder(bucket.id, at, { search, ...order });
+  const folder = useFoldersBySize(bucket.id, listed, order);
   const visible = folder.entries?.filter(({ key }) => view !== "grid" || !isSystemFile(key));
   const selection = useSelection(
     { ...folder, entries: visible },

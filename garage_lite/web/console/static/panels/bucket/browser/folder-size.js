@@ -2,6 +2,7 @@
 import { errorText, request } from "../../../api.js";
 import { bytes, t } from "../../../texts.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
+import { isFolder } from "./folder.js";
 
 let lastCount = Promise.resolve();
 
@@ -15,6 +16,27 @@ async function measure(bucket, folder, signal) {
     total = part.isWhole ? part : { ...part, files, size };
   } while (total.next);
   return total;
+}
+
+/** The node lists folders by name in every order. Sort the loaded ones once their sizes are known. */
+export function useFoldersBySize(bucket, list, { sort, descending }) {
+  const folders = sort === "size" ? (list.entries ?? []).filter(({ key }) => isFolder(key)) : [];
+  const [sizes, setSizes] = useState(new Map());
+  useEffect(() => {
+    const controller = new AbortController();
+    const count = async () => {
+      const found = new Map();
+      for (const { key } of folders)
+        found.set(key, (await measure(bucket, key, controller.signal)).size);
+      setSizes(found);
+    };
+    // If a count fails, the folder's own row says so, and the order stays.
+    if (folders.length > 1 && !list.reading) count().catch(() => null);
+    return () => controller.abort();
+  }, [folders[0], folders.length, list.reading]);
+  if (!folders.length || !folders.every(({ key }) => sizes.has(key))) return list;
+  folders.sort((a, b) => (sizes.get(a.key) - sizes.get(b.key)) * (descending ? -1 : 1));
+  return { ...list, entries: [...folders, ...list.entries.slice(folders.length)] };
 }
 
 /** Describe what the bin and old versions take, or return "" if that is nothing or unknown. */
