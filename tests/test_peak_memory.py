@@ -15,5 +15,5 @@ def test_transfers_and_logins_during_a_backup(tmp_path, monkeypatch, with_tls):
     generate(tmp_path / "node", 2000)
     with Household(tmp_path / "node") as node:
         connect = memory.start(node, with_tls=with_tls)
-        peaks = dict(memory.peaks(node, memory.loads(node, connect, mebibytes=3, reads=500)))
+        peaks = dict(memory.peaks(node, memory.loads(node, connect, mebibytes=6, reads=500)))
     assert max(peaks.values()) <= MEMORY_BYTES / MIB, peaks

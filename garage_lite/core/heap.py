@@ -6,8 +6,12 @@ from typing import Final
 
 from garage_lite.core import optional
 
-_MALLOC_OPTIONS: Final = ((-8, 1), (-3, 4 * 2**20), (-1, 32 * 2**20))
-"""M_ARENA_MAX, M_MMAP_THRESHOLD and M_TRIM_THRESHOLD from glibc's malloc.h, with their values."""
+_M_ARENA_MAX: Final = -8
+_M_MMAP_THRESHOLD: Final = -3
+_M_TRIM_THRESHOLD: Final = -1
+"""The options of mallopt, from glibc's malloc.h."""
+_HEAP_BLOCK_BYTES_MAX: Final = 4 * 2**20
+_SMALL_ALLOCATION_BYTES: Final = 64 * 2**10
 
 
 def share_one_heap() -> None:
@@ -21,8 +25,19 @@ def share_one_heap() -> None:
     faulted in again page by page for the next block. That accounts for a fifth of the cost of a
     large upload.
     """
-    for option, value in _MALLOC_OPTIONS:
-        optional.set_malloc_option(option, value)
+    optional.set_malloc_option(_M_ARENA_MAX, 1)
+    optional.set_malloc_option(_M_TRIM_THRESHOLD, 32 * 2**20)
+    let_blocks_grow_heap(True)
+
+
+def let_blocks_grow_heap(may_grow: bool) -> None:
+    """Choose whether a block that fits no free part of the heap enlarges it, or is mapped alone.
+
+    Mapping costs page faults. But transfers soon touch every free part of the heap again, however
+    often it is trimmed, so the heap's size decides the peak.
+    """
+    limit = _HEAP_BLOCK_BYTES_MAX if may_grow else _SMALL_ALLOCATION_BYTES
+    optional.set_malloc_option(_M_MMAP_THRESHOLD, limit)
 
 
 def give_back_free_memory() -> None:

@@ -1,7 +1,7 @@
 """Resource limits, with the reason for each and its share of the memory budget.
 
-The budget is 128 MiB of anonymous memory for a whole node on a 1 GB board. A check at import time
-verifies that the shares fit.
+The budget is 128 MiB for a whole node on a 1 GB board, including mapped files. A check at import
+time verifies that the shares fit.
 """
 
 from __future__ import annotations
@@ -283,9 +283,9 @@ BACKUP_SQLITE_BYTES: Final = 3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES + 512
 """Above this for all jobs together, SQLite reuses its pages instead of adding any."""
 BACKUP_SNAPSHOT_CACHE_BYTES: Final = 512 * KIB
 """Each of the two caches of a run's snapshot."""
-BACKUP_BORROWED_BYTES: Final = 10 * MIB
+BACKUP_BORROWED_BYTES: Final = 12 * MIB
 BODY_BYTES_KEPT: Final = 8 * MIB
-"""Each job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
+"""A job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
 hundred uploads at once store shorter blocks."""
 MEMORY_BACKUP: Final = (
     BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_FILL_BYTES
@@ -297,7 +297,7 @@ MEMORY_BACKUP: Final = (
     + BACKUP_FILTER_BYTES
 )
 """A run that is copying data: its packs and reads, its database, and its snapshot. A second run
-shares the packs, and borrows what `MEMORY_BODY_BUFFERS` can still spare."""
+shares the packs."""
 
 _MEMORY_ALWAYS: Final = (
     MEMORY_BASE

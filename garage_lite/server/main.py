@@ -32,7 +32,7 @@ from garage_lite.core.disk.fs.interfaces import stable_hosts
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import GarageLiteError, StorageFailed
 from garage_lite.core.health.backups import IS_TRIAL
-from garage_lite.core.heap import give_back_free_memory, share_one_heap
+from garage_lite.core.heap import give_back_free_memory, let_blocks_grow_heap, share_one_heap
 from garage_lite.core.limits import (
     KIB,
     MEMORY_GARBAGE,
@@ -366,7 +366,7 @@ async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[No
 
 @contextlib.asynccontextmanager
 async def _bounded_heap() -> AsyncIterator[None]:
-    """Return freed memory to the system whenever memory use exceeds MEMORY_KEPT.
+    """Stop the heap's growth and return freed memory whenever memory use exceeds MEMORY_KEPT.
 
     If that is not enough, run the cyclic garbage collector, which pauses all threads. Its own
     schedule counts objects, but each failed request may leave a few megabytes in a cycle. Both
@@ -381,6 +381,7 @@ async def _bounded_heap() -> AsyncIterator[None]:
         while True:
             await asyncio.sleep(HEAP_SECONDS)
             used = anonymous_bytes()
+            let_blocks_grow_heap(used <= MEMORY_KEPT)
             if used <= MEMORY_KEPT:
                 ceiling = min(ceiling, MEMORY_KEPT + MEMORY_GARBAGE)
             may_wait = used <= min(ceiling, MEMORY_TIGHT) and loop.time() < trim_at

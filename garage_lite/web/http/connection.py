@@ -43,7 +43,7 @@ pauses between two chunks."""
 _SHRINK_FACTOR: Final = 2
 """Receives shrink below asyncio's default size once their total would exceed this multiple of
 `RECEIVE_TOGETHER_BYTES`."""
-RECEIVE_TOGETHER_BYTES: Final = 2 * MIB
+RECEIVE_TOGETHER_BYTES: Final = MIB
 """Receive size shared by all requests in flight. It applies while each share exceeds the
 default."""
 _TLS_GROWTH_DIVISOR: Final = 8
