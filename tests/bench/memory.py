@@ -11,7 +11,9 @@ during all later loads, with a limit on its bandwidth that keeps its buffers ful
 from __future__ import annotations
 
 import argparse
+import base64
 import contextlib
+import hashlib
 import os
 import random
 import ssl
@@ -36,10 +38,13 @@ Connect = Callable[[], Client]
 _RANDOM = os.urandom(MIB)
 
 
-def put_large(connect: Connect, key: str, mebibytes: int) -> None:
+def put_large(
+    connect: Connect, key: str, mebibytes: int, extra: dict[str, str] | None = None
+) -> None:
     with connect() as client:
         path = f"/{BUCKET}/{key}"
-        headers = client.signer.sign("PUT", path) | {"content-length": str(mebibytes * MIB)}
+        headers = client.signer.sign("PUT", path, extra=extra)
+        headers["content-length"] = str(mebibytes * MIB)
         body = (os.urandom(16) + _RANDOM[16:] for _ in range(mebibytes))
         client.connection.request("PUT", path, body, headers)
         reply = client.connection.getresponse()
@@ -53,6 +58,20 @@ def get_large(connect: Connect, key: str, mebibytes: int) -> None:
         reply = client.connection.getresponse()
         assert reply.status == 200, reply.read()
         assert sum(map(len, iter(partial(reply.read, MIB), b""))) == mebibytes * MIB
+
+
+def _customer_key() -> dict[str, str]:
+    key, name = os.urandom(32), "x-amz-server-side-encryption-customer-"
+    return {
+        f"{name}algorithm": "AES256",
+        f"{name}key": base64.b64encode(key).decode(),
+        f"{name}key-md5": base64.b64encode(hashlib.md5(key).digest()).decode(),
+    }
+
+
+def list_versions(connect: Connect) -> None:
+    with connect() as client:
+        assert client.call("GET", BUCKET, query="versions=").status == 200
 
 
 def transfers(
@@ -130,6 +149,10 @@ def loads(node: Household, connect: Connect, mebibytes: int, reads: int) -> Iter
     archive = partial(console.get, f"{objects}/zip", key="Scans/")
     together([*uploads[:20], archive, partial(fill_caches, node, connect, reads // 2)])
     yield "the backup, 20 uploads, a zip archive, and small reads and writes"
+    together([partial(list_versions, connect)] * TRANSFERS)
+    yield "the backup and 100 listings"
+    together([partial(upload, extra=_customer_key()) for upload in uploads])
+    yield "the backup and 100 uploads with SSE-C"
     assert_backup_runs(node)
 
 

@@ -43,6 +43,8 @@ _SPARE_ROWS: Final = 100
 """Rows requested from replicas beyond the page size, because some rows produce no entry."""
 _YIELD_ROWS: Final = 256
 """Rows processed before yielding to the event loop. This is less than a millisecond of work."""
+SCANS_MAX: Final = 8
+"""Pages that a single node fills at once. Each takes about 1 MiB, and more would not be faster."""
 
 
 class ListingSource(Protocol):
@@ -78,6 +80,7 @@ class Listing:
         self._rows = rows
         self.index = index
         """For the file service, which scans without it."""
+        self._scans = asyncio.Semaphore(SCANS_MAX)
 
     @retries_slow_reads
     async def objects(
@@ -158,7 +161,15 @@ class Listing:
         return preceding
 
     async def _fill(self, builder: _Builder, end: bytes, fold: Delimiter, limit: int) -> None:
-        at = await self._fill_by_scan(builder, end) if self._rows.single_node else builder.resume
+        if not self._rows.single_node:
+            return await self._fill_from(builder.resume, builder, end, fold, limit)
+        async with self._scans:
+            at = await self._fill_by_scan(builder, end)
+            await self._fill_from(at, builder, end, fold, limit)
+
+    async def _fill_from(
+        self, at: bytes, builder: _Builder, end: bytes, fold: Delimiter, limit: int
+    ) -> None:
         read = self._rows.listing_reader(limit + 1)
         # Replicas send summaries where more rows than this are dead.
         most = limit * (1 + DEAD_PER_LISTED_MIN) + _SPARE_ROWS

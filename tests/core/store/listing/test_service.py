@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
@@ -17,7 +18,7 @@ from garage_lite.core.model.objects import (
     VersionKind,
 )
 from garage_lite.core.store.listing.pages import ListEntry
-from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.listing.service import SCANS_MAX, Listing
 from garage_lite.core.table.prefix_skip import Delimiter, RowRun
 from tests.core.store.listing.model import (
     BUCKET,
@@ -276,3 +277,12 @@ async def test_a_row_that_cannot_be_read_is_an_error_never_skipped(value: bytes)
         await listing.objects(BUCKET)
     with pytest.raises(StorageFailed):
         await listing.versions(BUCKET)
+
+
+async def test_few_pages_are_filled_at_once() -> None:
+    rows = SortedRows(Model({b"%04d" % n: [version(1)] for n in range(600)}).rows())
+    listing = Listing(rows)
+    pages = asyncio.gather(*(listing.objects(BUCKET) for _ in range(3 * SCANS_MAX)))
+    await asyncio.sleep(0)
+    assert rows.scans == SCANS_MAX
+    assert [len(page.entries) for page in await pages] == [600] * (3 * SCANS_MAX)
