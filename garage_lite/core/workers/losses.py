@@ -50,6 +50,7 @@ class LossWorker:
         is_recovering: Callable[[], bool],
         is_checking: Callable[[], bool],
         check_blocks: Callable[[bool], Awaitable[None]],
+        check_returned_disks: Callable[[], None],
     ) -> None:
         """`check_blocks` makes sure that a thorough presence check runs, also after a restart. With
         True, one that is under way begins again. `is_checking` says if one runs."""
@@ -59,6 +60,7 @@ class LossWorker:
         self._is_recovering = is_recovering
         self._is_checking = is_checking
         self._check_blocks = check_blocks
+        self._check_returned_disks = check_returned_disks
         self._pace = Tranquilizer()
         self._walk: AsyncIterator[None] | None = None
         self._round = tracker.round
@@ -84,6 +86,7 @@ class LossWorker:
         return await self.tracker.accept(kinds)
 
     async def _update(self) -> None:
+        self._check_returned_disks()
         await self._forget_readable()
         await self.tracker.update()
         await self._lost_blocks.update(is_checking=self._is_checking())

@@ -130,6 +130,7 @@ class Workers:
             self.is_recovering,
             self._is_presence_check_running,
             self._check_after_loss,
+            self._check_returned_disks,
         )
         self.runner.add(self.losses)
         self.copy_check = CopyCheck(sync, state, self.sync.merged_us, self._lacks_blocks)
@@ -291,6 +292,12 @@ class Workers:
             self._presence = PresenceCheck(self.store, self.resync)
             self._presence.begin_as_stored()
             self.runner.add(self._presence)
+
+    def _check_returned_disks(self) -> None:
+        check = self._presence
+        if check is not None and check.is_outdated and not self.store.files.is_indexing:
+            self._presence = None
+            self.check_after_start()
 
     async def _check_after_loss(self, restarts: bool) -> None:
         check = self._presence

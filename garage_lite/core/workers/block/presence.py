@@ -1,8 +1,8 @@
 """Finds out whether this node lacks blocks that it should store, for the health reports.
 
-After each start, `PresenceCheck` compares the length of each pack with the index, and visits only
-the records that a short or missing pack lacks. It queues the missing blocks for resync, and
-`missing_blocks` then derives the current numbers from the resync queue.
+After each start, and when a disk returns, `PresenceCheck` compares the length of each pack with the
+index, and visits only the records that a short or missing pack lacks. It queues the missing blocks
+for resync, and `missing_blocks` then derives the current numbers from the resync queue.
 
 After a restore, a loss or a change of the data directories, the index may not list every needed
 block. The check then walks all references and looks for each block, without reading it. The walk
@@ -110,6 +110,15 @@ class PresenceCheck:
         self._has_skipped_packs = False
         self._has_single_files = store.files.has_single_files
         self._checkpoint_us = 0
+        self._first_openings = self._count_openings()
+
+    def _count_openings(self) -> int:
+        return sum(each.openings for each in self._store.files.directories)
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether it has ended, and a disk has returned since it began."""
+        return self.is_done and self._count_openings() != self._first_openings
 
     def begin_as_stored(self) -> None:
         """Compare the packs, and walk only as far as that is due. Call it before the first step."""
@@ -216,12 +225,15 @@ class PresenceCheck:
         if batch and not await self._check(batch):
             self._has_skipped_packs = True
         self._suspects = None if batch is None else suspects
+        if batch is None and self._walks and self._last is not None:
+            self.checked = self.missing = 0  # The walk may meet the same blocks.
 
     async def _find_suspects(self) -> AsyncIterator[Sequence[BlockHash]]:
         """Yield the blocks that were lost earlier, and those of short or missing packs."""
         files = self._store.files
         context, io = files.context, files.packs.io
-        for batch in _batches(sorted(context.unreadable)):
+        lost = set(context.unreadable)
+        for batch in _batches(sorted(lost)):
             yield batch
         for pack, state in list(files.index.states()):
             try:
@@ -232,7 +244,8 @@ class PresenceCheck:
                 self._has_skipped_packs = True
             elif size < state.indexed or not state.sealed:
                 for records in files.index.records_beyond(pack, size):
-                    for batch in _batches([record.block for record in records]) or [[]]:
+                    blocks = [record.block for record in records if record.block not in lost]
+                    for batch in _batches(blocks) or [[]]:
                         yield batch
             yield []
 

@@ -117,6 +117,18 @@ async def test_only_the_records_that_a_short_pack_lacks_are_visited(visited):
 
 
 @simulated
+async def test_a_disk_that_returns_to_a_running_node_is_compared_again(visited, caplog):
+    host = await filled()
+    async with checked(host) as running:
+        (directory,) = running.node.workers.store.files.directories
+        directory.disk.note_presence(False)
+        gone = cut(host, BLOCKS[19])
+        await until_async(lambda: running.node.losses.get(LossKind.MISSING_BLOCKS), 300)
+        await until_async(lambda: not running.node.workers.is_checking(), 300)
+        assert lost(running) == gone and "ERROR" not in caplog.text
+
+
+@simulated
 async def test_a_pack_that_was_not_synced_is_found_short_even_after_another_start(visited):
     host = await filled(f"data_fsync = false\n{CONFIG}")
     (older,) = host.contents(PACKS)
@@ -142,7 +154,7 @@ async def test_a_loss_is_followed_by_one_walk_and_ends_when_the_pack_is_back(vis
         assert set(visited) == set(BLOCKS)
     async with checked(host) as running:
         await asyncio.sleep(60)
-        assert set(visited) == gone and running.node.losses.get(LossKind.MISSING_BLOCKS)
+        assert visited == [*gone] and running.node.losses.get(LossKind.MISSING_BLOCKS)
     for path, pack in whole.items():
         host.write(path, pack)
     async with checked(host) as running:
