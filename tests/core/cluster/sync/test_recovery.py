@@ -250,6 +250,7 @@ def test_a_write_that_meets_a_recovering_node_is_not_on_time_there() -> None:
     async def main() -> None:
         async with Syncing(3) as w:
             await settle(w)
+            w.has_blind_writers = True
             await w.sync[2].recovering.begin("a test", stale=False)
             late = await w[2].rows.write(version("k", 1, kind=VersionKind.DELETE_MARKER))
             assert [one.key for one in late] == [
