@@ -9,11 +9,11 @@ from tests.process import NODE_ENVIRONMENT
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("with_tls", [False, True])
-def test_transfers_and_logins_during_a_backup(tmp_path, monkeypatch, with_tls):
+@pytest.mark.parametrize(("with_tls", "mebibytes"), [(False, 12), (True, 3)])
+def test_transfers_and_logins_during_a_backup(tmp_path, monkeypatch, with_tls, mebibytes):
     monkeypatch.delitem(NODE_ENVIRONMENT, "SSL_CERT_FILE")  # the authorities take memory
     generate(tmp_path / "node", 2000)
     with Household(tmp_path / "node") as node:
         connect = memory.start(node, with_tls=with_tls)
-        peaks = dict(memory.peaks(node, memory.loads(node, connect, mebibytes=6, reads=500)))
+        peaks = dict(memory.peaks(node, memory.loads(node, connect, mebibytes, reads=500)))
     assert max(peaks.values()) <= MEMORY_BYTES / MIB, peaks

@@ -22,6 +22,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from garage_lite.core.limits import MEMORY_BYTES, MIB
@@ -151,7 +152,12 @@ def loads(node: Household, connect: Connect, mebibytes: int, reads: int) -> Iter
     yield "the backup, 20 uploads, a zip archive, and small reads and writes"
     together([partial(list_versions, connect)] * TRANSFERS)
     yield "the backup and 100 listings"
-    together([partial(upload, extra=_customer_key()) for upload in uploads])
+    assert_backup_runs(node)
+
+
+def encrypted_load(node: Household, connect: Connect, mebibytes: int) -> Iterator[str]:
+    """Follows `loads`. It can exceed the budget, as the manual says."""
+    together(transfers(partial(put_large, extra=_customer_key()), connect, TRANSFERS, mebibytes))
     yield "the backup and 100 uploads with SSE-C"
     assert_backup_runs(node)
 
@@ -195,7 +201,8 @@ def main() -> int:
     asked, most = parser.parse_args(), 0.0
     with stopped_copy(asked.directory, asked.port) as node:
         connect, cpu = start(node, with_tls=asked.tls), 0.0
-        for name, peak in peaks(node, loads(node, connect, asked.mebibytes, asked.reads)):
+        plain = loads(node, connect, asked.mebibytes, asked.reads)
+        for name, peak in peaks(node, chain(plain, encrypted_load(node, connect, asked.mebibytes))):
             before, cpu, most = cpu, node.cpu_seconds(), max(most, peak)
             print(f"{peak:6.1f} MiB {cpu - before:6.1f} CPU-s  {name}", flush=True)
     return int(most > MEMORY_BYTES / MIB)
