@@ -63,6 +63,8 @@ async def at_rest(run: Run) -> None:
         if node.was_killed:
             await node.run(_scrub)
     await fast_forward(SETTLE_SECONDS)
+    if unreclaimed(run):  # The pack worker may not have polled since the last deletion.
+        await asyncio.sleep(2 * PAUSE_SECONDS)
     run.wrong += budgets_given_back(run)
     run.wrong += unreclaimed(run)
     run.wrong += await _differences(run)
