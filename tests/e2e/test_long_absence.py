@@ -139,10 +139,18 @@ def join(host, guest):
     page.get_by_role("link", name=t("done.console")).click()
 
 
-def see_nothing_wrong(homes):
+NOTHING_WRONG = r"Nothing is wrong\.\n"
+AT_MOST_A_PAUSE = (
+    rf"{NOTHING_WRONG}|Living copies: at least 3 of 3\. Reading works, writing works\."
+    r"(\s+Lifecycle rules on .* its clock jumped ahead\.\s+- Check the node.s date.*)+\s*"
+)
+"""The test's own jumps of the clock pause the lifecycle rules for a day."""
+
+
+def see_nothing_wrong(homes, expected=NOTHING_WRONG):
     for home in homes:
         until(
-            lambda home=home: home.troubles() == "Nothing is wrong.\n",
+            lambda home=home: re.fullmatch(expected, home.troubles()),
             SLOW_MS / 1000,
             pause=1,
             log=home.troubles,
@@ -219,7 +227,7 @@ def reconnect_while_reading(running, away, folder):
         readers = [pool.submit(read_until, done, home, folder) for home in running]
         until(lambda: all(home.reads for home in running) or any(each.done() for each in readers))
         away.router.heal()
-        see_nothing_wrong(homes)
+        see_nothing_wrong(homes, AT_MOST_A_PAUSE)
         until(lambda: sum(home.collected_tombstones() for home in homes), pause=5)
     for reader in readers:
         reader.result()
@@ -274,7 +282,7 @@ def test_a_box_returns_after_a_month_without_internet(tmp_path, monkeypatch):
         for home in homes:
             for bucket in BUCKETS:
                 home.rclone("check", "--download", folder / bucket, f"garage:{bucket}")
-        see_nothing_wrong(homes)
+        see_nothing_wrong(homes, AT_MOST_A_PAUSE)
         for home in homes:
             lines = home.box.log().lower().splitlines()
             # Requests are left out, because some of the uploaded files have the word in their name.
