@@ -7,7 +7,7 @@ import random
 import shutil
 import ssl
 import subprocess
-from asyncio import sslproto
+from asyncio import selector_events, sslproto
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,7 @@ import pytest
 from botocore.config import Config
 
 from garage_lite.core.errors import ConfigError
-from garage_lite.server.main import TLS_RECEIVE_BYTES
+from garage_lite.server.main import RECEIVE_BYTES, TLS_RECEIVE_BYTES
 from garage_lite.web.http import internals, tls
 from garage_lite.web.http.limits import TLS_BUFFER_BYTES
 from garage_lite.web.http.server import HttpListener
@@ -109,6 +109,7 @@ async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
     tmp_path: Path, pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sslproto.SSLProtocol, "max_size", TLS_RECEIVE_BYTES)
+    monkeypatch.setattr(selector_events._SelectorTransport, "max_size", RECEIVE_BYTES)
     sizes, updated = [], sslproto.SSLProtocol.buffer_updated
 
     def recording(self: Any, count: int) -> None:
