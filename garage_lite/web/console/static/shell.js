@@ -4,7 +4,6 @@ import { PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
 import { Notice, Spinner } from "./parts/status.js";
 import { Toasts } from "./parts/toasts.js";
-import { UploadList } from "./parts/upload-list.js";
 import { to, useRoute } from "./router.js";
 import { loadPanelTexts, t } from "./texts.js";
 import { isReadOnly, offlineState, user } from "./user.js";
@@ -40,7 +39,7 @@ export function Shell() {
       </nav>
       <main id="main" tabindex="-1">${user.offline && html`<${Offline} />`}
         <${LazyPanel} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
-      <div class="corner"><${Toasts} /><${Jobs} /><${Thumbnails} /><${UploadList} /></div>
+      <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
     </div>`;
 }
 
@@ -63,10 +62,10 @@ function Jobs() {
   return JobList && html`<${JobList} />`;
 }
 
-/** browser/missing-thumbnails.js sends its list once it has work. */
-function Thumbnails() {
+/** browser/missing-thumbnails.js and browser/adding.js send their lists once they have work. */
+function SentList({ event }) {
   const [{ List }, set] = useState({});
-  useEffect(() => addEventListener("thumbnails", ({ detail }) => set(detail)), []);
+  useEffect(() => addEventListener(event, ({ detail }) => set(detail)), []);
   return List && html`<${List} />`;
 }
 

@@ -2,6 +2,7 @@
 import { chosenFiles, droppedFiles } from "../../../file-input.js";
 import { Icon } from "../../../parts/icon.js";
 import { withToast } from "../../../parts/toasts.js";
+import { UploadList } from "../../../parts/upload-list.js";
 import { t } from "../../../texts.js";
 import { upload, useUploads } from "../../../uploads.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
@@ -14,6 +15,7 @@ export function useAdding(bucket, at) {
   const [checking, setChecking] = useState(false);
   const add = (found) =>
     withToast(async () => {
+      dispatchEvent(new CustomEvent("uploads", { detail: { List: UploadList } }));
       setChecking(found.length > PRESENT_MAX);
       const files = await uploadKeys(bucket.id, at, found);
       const there = await existingKeys(bucket.id, files);
