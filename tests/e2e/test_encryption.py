@@ -42,6 +42,7 @@ def test_the_wizard_switch_holds_until_it_is_turned_off(browser, box):  # noqa: 
         check_accessible(page)
         picture(page, "setup-encryption")
         page.get_by_role("button", name="Create bucket").click()
+        page.get_by_text("Connect an application").click()
         page.get_by_role("button", name="Test the connection").click()
         expect(page.get_by_role("status")).to_contain_text("It works")
         page.get_by_role("button", name="Finish").click()

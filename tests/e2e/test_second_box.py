@@ -39,6 +39,7 @@ def to_the_cluster_page(page: Page, box: Appliance) -> None:
     page.get_by_role("button", name="Start").click()
     page.get_by_role("radio", name="Another folder").check()
     page.get_by_label("Folder", exact=True).fill(str(box.storage))
+    page.get_by_label("Join a cluster or recover a lost node").check()
     page.get_by_role("button", name="Next").click()
 
 
@@ -64,7 +65,6 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         expect(page.get_by_text("Locations in this cluster: home.")).to_be_visible()
         expect(page.get_by_text("has only local addresses")).to_be_visible()
         page.get_by_label("Location", exact=True).fill("parents")
-        expect(page.get_by_text("Or click on the map")).to_be_visible()  # the page's script has run
         page.get_by_label("Let this home read its files").check()
         picture(page, "join-place")
         form = page.locator("form.card")

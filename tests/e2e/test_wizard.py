@@ -13,8 +13,8 @@ from tests.waiting import until
 
 __all__ = ["box"]
 
-CLICKS_MAX = 7
-TYPED_MAX = 6
+CLICKS_MAX = 6
+TYPED_MAX = 2
 
 
 def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> None:
@@ -29,26 +29,24 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         person.type("Folder", str(box.storage))
         person.clicks += 1
         person.click("Next")
-        person.see("Start a cluster or join one?")
-        person.click("Next")
-        person.see("Where is this node?")
-        person.type("Location", "Nantes")
-        person.click("Start the node")
         person.see("What will you store first?")
+        expect(page.get_by_text("Step 3 of 4")).to_be_visible()
+        expect(page.get_by_text("per second")).to_be_visible()
+        expect(page.get_by_role("radio", name="Mastodon")).to_be_hidden()
         person.click("Create bucket")
         person.see("Start using your storage")
+        expect(page.locator("button.primary")).to_have_text("Set up a backup")
+        page.get_by_text("Connect an application").click()
+        person.clicks += 1
         person.click("Test the connection")
         expect(page.get_by_role("status")).to_contain_text("It works")
         assert person.clicks <= CLICKS_MAX and person.typed <= TYPED_MAX
         person.see("Start using your storage")
         person.click("Finish")
         person.see("Your node is ready")
-        page.get_by_label("Enter your password to create the kit").fill(PASSWORD)
-        with page.expect_download() as saved:
-            person.click("Save a recovery kit")
-        assert "GLK1" in saved.value.path().read_text()
+        assert [role["zone"] for role in box.asked("GetClusterLayout")["roles"]] == ["Home"]
         limits = box.command("-c", str(box.config), "node", "limit")
         assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits
-        expect(page.get_by_role("status")).to_contain_text("This recovery phrase")
-        person.see("Your node is ready")
+        page.get_by_role("link", name="Set up a backup").click()
+        expect(page.get_by_role("dialog").get_by_label("Encrypt the backup")).to_be_checked()
     until(lambda: not box.code_file.exists(), SECONDS_MAX)

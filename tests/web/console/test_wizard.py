@@ -130,3 +130,15 @@ def test_snippets_use_https_and_the_website_of_a_public_domain() -> None:
         assert f"S3_{line}\n" in found["mastodon"]
     assert f"base_url: '{site}'" in found["peertube"]
     assert "Port: 443\n" in found["cyberduck"]
+
+
+async def test_the_default_path_returns_to_the_disk_until_the_node_runs() -> None:
+    progress = WizardProgress(files := SimFiles(), WHERE)
+    await progress.advance(WizardEvent.CLAIMED)
+    await progress.save_drafts(path="/mnt/disk", cluster="join", more="")
+    again = WizardProgress(files, WHERE)
+    assert again.page() == "/setup/storage" and not again.may_show("cluster")
+    await again.advance(WizardEvent.LAID_OUT)
+    assert again.page() == "/setup/bucket" and "place" not in again.pages
+    await again.advance(WizardEvent.GIVEN_UP)
+    assert "cluster" in again.pages, "a box that lost its disk is offered the recovery"

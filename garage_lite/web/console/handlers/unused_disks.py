@@ -32,6 +32,12 @@ async def suggested_disk(ctx: RequestContext) -> HostDisk | None:
     return max(fitting, key=lambda disk: disk.size, default=None)
 
 
+async def backup_page(ctx: RequestContext) -> str:
+    """Return the address of the dialog that sets up a backup, on the suggested disk if any."""
+    disk = await suggested_disk(ctx)
+    return f"/#/settings/backups?disk={disk.name if disk else ''}"
+
+
 async def backup_advice(ctx: RequestContext) -> str:
     """Return the recommendation as HTML for the page that adds a data disk, or ""."""
     if (disk := await suggested_disk(ctx)) is None:

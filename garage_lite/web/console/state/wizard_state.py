@@ -66,6 +66,8 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
 
 PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
 """The pages after the claim page, which is the first step. The last one leads to /setup/done."""
+SHORT_PAGES: Final = ("storage", "bucket", "connect")
+"""The default path, on which the first page starts a node of its own."""
 RESTORE_PAGE: Final = "/setup/restore"
 """Where a user who has chosen a backup continues."""
 PROGRESS_PAGE: Final = "/setup/restoring"
@@ -104,13 +106,19 @@ class WizardProgress:
         if state is not self.state:
             self.state = state
             if event is WizardEvent.GIVEN_UP:
-                self.drafts = {}
+                self.drafts = {"more": "yes"}  # Its owner may want the lost node back.
             await self._store()
 
     async def save_drafts(self, **drafts: str) -> None:
         """Save form values. They are durable on return. Raises OSError."""
         self.drafts |= {name: value[:DRAFT_LENGTH_MAX] for name, value in drafts.items()}
         await self._store()
+
+    @property
+    def pages(self) -> tuple[str, ...]:
+        """The pages of the chosen path. Version 0.3.0 saved a `path` without `more`, and had only
+        the long one."""
+        return PAGES if self.drafts.get("more", self.drafts.get("path")) else SHORT_PAGES
 
     def page(self) -> str:
         """Return the path of the page at which the user continues."""
@@ -126,7 +134,7 @@ class WizardProgress:
         """Return the index in PAGES of the first unfinished page."""
         if self.state is WizardState.HAS_LAYOUT:
             return FIRST_WITH_NODE + ("bucket" in self.drafts)
-        if "path" not in self.drafts:
+        if "path" not in self.drafts or "cluster" not in self.pages:
             return 0
         return 1 if "cluster" not in self.drafts else 2
 

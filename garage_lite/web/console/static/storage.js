@@ -19,8 +19,7 @@ function show() {
 
 form.addEventListener("input", show);
 form.addEventListener("submit", () => {
-  // Formatting a large disk can take a while.
-  if (!form.elements.place.value.startsWith("disk:")) return;
+  // Formatting a large disk and starting the node can take a while.
   const button = form.querySelector("button");
   button.disabled = true;
   button.textContent = t("storage.preparing");

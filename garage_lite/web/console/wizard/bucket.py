@@ -1,4 +1,4 @@
-"""Fifth step: create the first bucket and its access key, configured for the intended use."""
+"""Create the first bucket and its access key, configured for the intended use."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, checkbox, field, see_other
 from garage_lite.web.console.wizard.steps import step, step_page
+from garage_lite.web.console.wizard.storage import disk_notices
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
@@ -41,6 +42,8 @@ PURPOSES: Final = {
     "other": "my-bucket",
 }
 """Maps each purpose to the suggested bucket name."""
+HOUSEHOLD_PURPOSES: Final = 3
+"""The page shows this many. The others, which are for server applications, take a click."""
 PUBLIC_PURPOSES: Final = frozenset({"website", "mastodon", "peertube"})
 """Purposes whose buckets are publicly readable through the website endpoint."""
 _PUBLIC_CORS_RULE: Final[CorsRule] = {
@@ -158,19 +161,24 @@ def _page(
     vault: bool = False,
 ) -> web.Response:
     t = ctx.t
-    tiles = "".join(
+    tiles = [
         f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
         f' data-name="{proposed}"{" checked" if purpose == chosen else ""}><span>'
         f"<strong>{escape(t(f'bucket.for_{purpose}'))}</strong>"
         f'<span class="soft">{escape(t(f"bucket.for_{purpose}_hint", days=KEPT_DAYS))}</span>'
         "</span></label>"
         for purpose, proposed in PURPOSES.items()
-    )
+    ]
+    common, others = "".join(tiles[:HOUSEHOLD_PURPOSES]), "".join(tiles[HOUSEHOLD_PURPOSES:])
+    is_open = list(PURPOSES).index(chosen) >= HOUSEHOLD_PURPOSES
     body = (
+        f"{'' if 'cluster' in ctx.progress.pages else disk_notices(ctx)}"
         f"<p>{escape(t('bucket.intro'))}</p>"
         '<form class="card stack wide" method="post" action="/setup/bucket">'
         f"<fieldset><legend>{escape(t('bucket.purpose'))}</legend>"
-        f'<div class="choices">{tiles}</div></fieldset>'
+        f'<div class="stack"><div class="choices">{common}</div><details{" open" * is_open}>'
+        f"<summary>{escape(t('bucket.for_applications'))}</summary>"
+        f'<div class="choices">{others}</div></details></div></fieldset>'
         + field(
             "bucket",
             t("bucket.name"),

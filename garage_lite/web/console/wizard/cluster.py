@@ -1,4 +1,4 @@
-"""Third step: create a new cluster, join an existing one, or restore a lost node."""
+"""An optional step: create a new cluster, join an existing one, or restore a lost node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.records import loads
 from garage_lite.core.wire.pairing.invitation import decode, encode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -19,18 +18,15 @@ from garage_lite.web.console.state.page import button, field, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import backup_choice, old_disk
 from garage_lite.web.console.wizard.steps import step, step_page
-from garage_lite.web.i18n import size_text
+from garage_lite.web.console.wizard.storage import disk_notices
 
-SLOW_BYTES_PER_SECOND: Final = 10_000_000
-"""In bytes per second. A slower disk cannot keep up with an ordinary Internet connection."""
 NEW, JOIN, RESTORE, BACKUP = "new", "join", "restore", "backup"
 
 
 @step("cluster")
 async def show(ctx: RequestContext) -> web.StreamResponse:
-    speed = int(ctx.progress.drafts.get("speed", 0))
     cluster, join = ctx.progress.drafts.get("cluster", NEW), ctx.progress.drafts.get("join", "")
-    return _page(ctx, cluster, join, speed=speed)
+    return _page(ctx, cluster, join)
 
 
 @step("cluster")
@@ -94,10 +90,7 @@ def _page(
     *,
     wrong_join: str = "",
     failure: str = "",
-    speed: int = 0,
 ) -> web.Response:
-    """Render the page. `speed` is the measured write speed of the chosen disk in bytes per second,
-    or 0 if it is unknown."""
     t = ctx.t
     texts = {name: name for name in (NEW, JOIN, RESTORE, BACKUP)}
     if ctx.progress.drafts.get("holds"):
@@ -110,7 +103,7 @@ def _page(
     )
     plain = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
     body = (
-        f"{notice(failure, 'bad') if failure else ''}{_disk_notices(ctx, speed)}"
+        f"{notice(failure, 'bad') if failure else disk_notices(ctx)}"
         '<form class="card stack wide" method="post" action="/setup/cluster">'
         f'<fieldset class="stack"><legend class="hidden-text">{escape(t("cluster.title"))}</legend>'
         f'{tiles}</fieldset><div class="join">'
@@ -131,17 +124,6 @@ def _page(
     )
     status = 400 if wrong_join or failure else 200
     return step_page(ctx, "cluster", body, status=status, scripts=("kit.js",))
-
-
-def _disk_notices(ctx: RequestContext, speed: int) -> str:
-    if not speed:
-        return ""
-    slow = speed < SLOW_BYTES_PER_SECOND
-    speed_text = size_text(ctx.language, speed)
-    why = loads(ctx.progress.drafts.get("unwatched", "{}").encode()).get("why")
-    return notice(
-        ctx.t("disk.slow" if slow else "disk.speed", speed=speed_text), "warn" if slow else "good"
-    ) + (notice(ctx.t("replace.unwatched", why=why)) if why else "")
 
 
 ROUTES: Final = (

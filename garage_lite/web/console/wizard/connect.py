@@ -27,6 +27,7 @@ from garage_lite.web.console.handlers.snippets import (
     Snippet,
     snippets,
 )
+from garage_lite.web.console.handlers.unused_disks import backup_page
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
@@ -68,29 +69,29 @@ async def test(ctx: RequestContext) -> web.StreamResponse:
 @step("bucket")
 async def finish(ctx: RequestContext) -> web.StreamResponse:
     """End the setup, and open the console's page that the field `next` names, if any."""
-    address = _first_pages(ctx).get((await ctx.form()).get("next", ""), "/setup/done")
+    address = (await _first_pages(ctx)).get((await ctx.form()).get("next", ""), "/setup/done")
     await ctx.progress.advance(WizardEvent.FINISHED)
     return see_other(address)
 
 
-def _first_pages(ctx: RequestContext) -> dict[str, str]:
-    drafts = ctx.progress.drafts
-    named = ctx.node.admin.catalog.buckets_named(drafts.get("bucket", ""))
+async def _first_pages(ctx: RequestContext) -> dict[str, str]:
+    named = ctx.node.admin.catalog.buckets_named(ctx.progress.drafts.get("bucket", ""))
     return {
+        "backup": await backup_page(ctx),
         "files": f"/#/buckets/{named[0].id.hex()}/files" if named else "/#/buckets",
-        "device": f"/#/keys/{drafts.get('key', '')}",
+        "device": "/#/keys?connect=1",
         "people": "/#/accounts",
     }
 
 
-def _first_actions(ctx: RequestContext, *, is_first: bool) -> str:
-    t = ctx.t
+async def _first_actions(ctx: RequestContext, *, is_first: bool) -> str:
+    t, pages = ctx.t, await _first_pages(ctx)
     choices = "".join(
         f'<div class="stack tight"><p><button name="next" value="{name}"'
-        f' class="button{" primary" * (is_first and name == "files")}">'
+        f' class="button{" primary" * (is_first and name == "backup")}">'
         f"{escape(t(f'setup.next_{name}'))}</button></p>"
         f'<p class="hint">{escape(t(f"setup.next_{name}_hint"))}</p></div>'
-        for name in _first_pages(ctx)
+        for name in pages
     )
     guide = escape(t("setup.next_guide"))
     return (
@@ -110,20 +111,21 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
     opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
     is_for_files = ctx.progress.drafts.get("purpose") == "files"
-    first, second = ("", "primary") if worked or is_for_files else ("primary", "")
+    test_button = button(t("connect.test"), "" if worked or is_for_files else "primary")
     application = (
         f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
-        f"<h2>{escape(t('setup.next_application'))}</h2><p>{escape(t('connect.intro'))}</p>"
+        f"<h2>{escape(t('connect.access'))}</h2><p>{escape(t('connect.intro'))}</p>"
         f"{_facts(ctx, access)}{_deletion_hint(ctx)}"
-        f'<form method="post" action="/setup/test">{button(t("connect.test"), first)}</form>'
-        f"{result}</section>"
+        f'<form method="post" action="/setup/test">{test_button}</form>{result}</section>'
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
     )
-    is_first = is_for_files and not result  # The result of a test must be in view.
-    actions = _first_actions(ctx, is_first=is_first)
-    body = actions + application if is_first else application + actions
-    end = button(t("connect.finish"), second)
-    body += f'<form method="post" action="/setup/finish">{end}</form>'
+    actions = await _first_actions(ctx, is_first=is_for_files or worked)
+    if is_for_files and not result:  # The result of a test must be in view.
+        summary = f"<summary>{escape(t('setup.next_application'))}</summary>"
+        body = f'{actions}<details>{summary}<div class="stack wide">{application}</div></details>'
+    else:
+        body = application + actions
+    body += f'<form method="post" action="/setup/finish">{button(t("connect.finish"), "")}</form>'
     return step_page(ctx, "connect", body, scripts=("connect.js",))
 
 
@@ -176,7 +178,7 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
     is_empty = "restored" in ctx.request.query and has_one_copy
     if is_empty:
         warnings.insert(0, t("done.restored_empty"))
-    steps = ["backup", *["second"] * (found["places"] <= 1), "alerts", "kit"]
+    steps = ["backup", *["second"] * (found["places"] <= 1), "alerts"]
     public_url = public_s3_url(admin)
     internet = (
         f'<p><a href="/#/settings/domain">{escape(t("domain.next_step"))}</a></p>'
@@ -190,18 +192,23 @@ async def done(ctx: RequestContext) -> web.StreamResponse:
         f"<li><strong>{escape(t(f'done.{name}'))}</strong> {escape(reason)}</li>"
         for name, reason in reasons.items()
     )
+    if not admin.layout.single_node:
+        link = f'<a href="/#/advanced/kit">{escape(t("done.kit"))}</a>'
+        todo += f"<li><strong>{link}</strong> {escape(t('done.kit_why'))}</li>"
     label = escape(t("backup.guide"))
     manual = f'<p><a href="/manual/guide/keep-safe" target="_blank">{label}</a></p>'
     body = (
         f"{''.join(notice(text, 'warn') for text in warnings)}{notice(promise)}"
         f'<section class="card stack"><h2>{escape(t("done.next"))}</h2>'
-        f'<ul class="stack">{todo}</ul><div id="kit"></div>{manual}'
+        f'<ul class="stack">{todo}</ul>{manual}'
         f"{internet}</section>"
-        f'<p><a class="button primary" href="/">{escape(t("done.console"))}</a></p>'
+        f'<p class="row"><a class="button primary" href="{escape(await backup_page(ctx))}">'
+        f"{escape(t('setup.next_backup'))}</a>"
+        f'<a class="button" href="/">{escape(t("done.console"))}</a></p>'
     )
     title = t("done.restored_title" if is_empty else "done.title")
     back = "/setup/done?restored" if is_empty else "/setup/done"
-    return document(ctx, title, body, back=back, scripts=("done.js",))
+    return document(ctx, title, body, back=back)
 
 
 ROUTES: Final = (

@@ -1,4 +1,4 @@
-"""Fourth step: choose the node's name and location, then start the node."""
+"""The step after `cluster`: choose the node's name and location, then start the node."""
 
 from __future__ import annotations
 
@@ -34,11 +34,9 @@ async def start_node(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     name = " ".join(fields.get("name", "").split())[:NAME_LENGTH_MAX]
     zone = " ".join(fields.get("zone", "").split())[:NAME_LENGTH_MAX]
-    spot = fields.get("spot", "")
+    spot = fields.get("spot", "")  # The form of earlier versions had a map.
     spot = spot if _COORDINATES.fullmatch(spot) else ""
-    await ctx.progress.save_drafts(
-        name=name, zone=zone, spot=spot, offline=fields.get("offline", "")
-    )
+    await ctx.progress.save_drafts(name=name, zone=zone, offline=fields.get("offline", ""))
     if not zone:
         return _page(ctx, ctx.progress.drafts, wrong_zone=ctx.t("place.no_zone"))
     drafts = ctx.progress.drafts
@@ -84,8 +82,6 @@ def _page(
             hint=t("place.zone_hint"),
             wrong=wrong_zone,
         )
-        + f'<input type="hidden" name="spot" value="{escape(drafts.get("spot", ""))}">'
-        '<div id="map"></div>'
         + field(
             "name",
             t("place.name"),

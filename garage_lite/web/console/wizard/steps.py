@@ -6,7 +6,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from html import escape
-from typing import Final
 
 from aiohttp import web
 
@@ -15,16 +14,15 @@ from garage_lite.web.console.state.context import Handler, RequestContext
 from garage_lite.web.console.state.page import document, see_other
 from garage_lite.web.console.state.wizard_state import FIRST_WITH_NODE, PAGES, PROGRESS_PAGE
 
-STEPS: Final = 1 + len(PAGES)
-
 
 def step_indicator(ctx: RequestContext, number: int) -> str:
     """Return the markup of the step indicator."""
+    steps = 1 + len(ctx.progress.pages)
     marks = "".join(
         f"<li{' class=done' if n < number else ' aria-current=step' if n == number else ''}></li>"
-        for n in range(1, STEPS + 1)
+        for n in range(1, steps + 1)
     )
-    caption = ctx.t("setup.step", number=number, all=STEPS)
+    caption = ctx.t("setup.step", number=number, all=steps)
     return (
         f'<div class="stack tight"><ol class="steps" aria-hidden="true">{marks}</ol>'
         f'<p class="soft small-text">{escape(caption)}</p></div>'
@@ -41,7 +39,7 @@ def step_page(
         label = escape(ctx.t("setup.back"))
         body += f'<p><a href="/setup/{PAGES[number - 1]}">{label}</a></p>'
     title = ctx.t(f"{page}.title")
-    above = step_indicator(ctx, number + 2)
+    above = step_indicator(ctx, ctx.progress.pages.index(page) + 2)
     back = f"/setup/{page}"
     return document(ctx, title, body, status=status, scripts=scripts, above=above, back=back)
 

@@ -2,6 +2,10 @@
 
 The page offers directories on mounted disks. If the privileged service is available, it also offers
 whole disks (disks.py), on which that service creates such a directory.
+
+By default, the form then starts a node of its own. It leads to the steps for a cluster if the user
+ticks the field `more`, if the disk already holds a node, or if it lacks the field `alone`, as the
+form of earlier versions does.
 """
 
 from __future__ import annotations
@@ -12,12 +16,21 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.records import dumps
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.records import dumps, loads
 from garage_lite.core.text.normalize import unquote
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import DataLocation
-from garage_lite.web.console.state.page import button, disk_error_text, field, notice, see_other
+from garage_lite.web.console.state.machine import DataLocation, SetupPlan
+from garage_lite.web.console.state.page import (
+    button,
+    checkbox,
+    disk_error_text,
+    field,
+    notice,
+    see_other,
+)
+from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import backup_choice, disks
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
@@ -31,11 +44,15 @@ LEFT_BYTES_MIN: Final = 5 * 10**9
 OTHER: Final = "other"
 NO_PRESELECT_RANK: Final = 7
 """Options with this rank or a higher one are never preselected."""
+SLOW_BYTES_PER_SECOND: Final = 10_000_000
+"""A slower disk cannot keep up with an ordinary Internet connection."""
 
 
 @step("storage")
 async def choose(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
+    is_alone = "alone" in fields and "more" not in fields
+    await ctx.progress.save_drafts(more="" if is_alone else "yes")  # if the form is shown again
     path = chosen_place(fields)
     share = fields.get("share", "")
     if not share.isdecimal() or not PERCENT_MIN <= int(share) <= PERCENT_MAX:
@@ -55,17 +72,36 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
         message = ctx.t(f"storage.{place.problem}", path=path)
         return await _page(ctx, wrong=message, picked=path)
     capacity = capacity_of(place, int(share))
-    speed = str(place.speed)
+    is_alone &= not place.existing_node
     await ctx.progress.save_drafts(
         path=path,
         share=share,
         capacity=str(capacity),
         holds=place.existing_node,
-        speed=speed,
+        speed=str(place.speed),
         unwatched=dumps({"why": await ctx.machine.why_unwatched(path)}).decode(),
         backup="",
+        more="" if is_alone else "yes",
     )
+    if is_alone:
+        plan = SetupPlan(path, capacity, ctx.t("place.home"), (ctx.machine.hostname,))
+        try:
+            await ctx.machine.set_up(plan)
+        except GarageLiteError as error:
+            return await _page(ctx, wrong=ctx.t("place.failed", why=error.message), picked=path)
+        await ctx.progress.advance(WizardEvent.LAID_OUT)
     return see_other(ctx.progress.page())
+
+
+def disk_notices(ctx: RequestContext) -> str:
+    """Return what the test of the chosen disk found, as markup for the next page."""
+    drafts = ctx.progress.drafts
+    if not (speed := int(drafts.get("speed", 0))):
+        return ""
+    text, tone = ("disk.slow", "warn") if speed < SLOW_BYTES_PER_SECOND else ("disk.speed", "good")
+    markup = notice(ctx.t(text, speed=size_text(ctx.language, speed)), tone)
+    why = loads(drafts.get("unwatched", "{}").encode()).get("why")
+    return markup + (notice(ctx.t("replace.unwatched", why=why)) if why else "")
 
 
 def capacity_of(place: DataLocation, share: int) -> int:
@@ -94,6 +130,9 @@ async def _page(
         f' max="{PERCENT_MAX}" step="5"'
         f' data-left="{LEFT_BYTES_MIN}" value="{escape(share)}" aria-describedby="share-hint">'
         f'<p class="hint" id="share-hint">{escape(t("storage.share_hint"))}</p></div>'
+        '<div><input type="hidden" name="alone" value="yes">'
+        + checkbox("more", t("storage.more"), checked="cluster" in ctx.progress.pages)
+        + f'<p class="hint">{escape(t("storage.more_hint"))}</p></div>'
         f"{button(t('setup.next'))}</form>"
     )
     return step_page(ctx, "storage", body, status=400 if wrong else 200, scripts=("storage.js",))

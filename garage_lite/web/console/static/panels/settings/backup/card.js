@@ -22,9 +22,9 @@ export function Backup() {
   const places = usePlaces(result.data);
   const { data: layout } = useQuery(() => read("GetClusterLayout"), []);
   const suggested = parseRoute().query.get("disk");
-  const [isAdding, setAdding] = useState(Boolean(suggested));
+  const [isAdding, setAdding] = useState(suggested !== null);
   const closeAdding = () => {
-    if (suggested) history.replaceState(null, "", to("settings", "backups"));
+    if (suggested !== null) history.replaceState(null, "", to("settings", "backups"));
     setAdding(false);
   };
   const [dialog, setDialog] = useState(null);
