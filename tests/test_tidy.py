@@ -31,6 +31,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "core.codec",
         "core.findings",
         "core.hlc",
+        "core.home_network",
         "core.lease",
         "core.metrics",
         "core.ports",

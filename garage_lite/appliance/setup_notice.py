@@ -14,9 +14,10 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 from garage_lite.core.disk.fs.atomic import replace_whole
-from garage_lite.core.disk.fs.interfaces import machine_hosts
+from garage_lite.core.disk.fs.interfaces import home_network
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.released import SETUP_CODE
+from garage_lite.core.wire.address import url_of
 from garage_lite.web.console.state.context import Console
 
 log = logging.getLogger(__name__)
@@ -28,9 +29,7 @@ POLL_SECONDS: Final = 5.0
 
 def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
     """Return the instructions for a first-time user. `hosts` holds host names and IP addresses."""
-    shown = "" if port == 80 else f":{port}"
-    named = [f"[{host}]" if ":" in host else host for host in hosts[:HOSTS_MAX]]
-    addresses = "".join(f"    http://{host}{shown}/\n" for host in named)
+    addresses = "".join(f"    {url_of(host, port)}/\n" for host in hosts[:HOSTS_MAX])
     return (
         "Garage Lite is ready to be set up.\n"
         "\n"
@@ -54,7 +53,7 @@ async def publishing_setup_notice(
 
     def refresh(before: str) -> str:
         code = console.account.setup_code()
-        hosts = machine_hosts(files)
+        hosts = list(home_network(files).hosts)
         if console.mdns is not None:
             hosts.insert(0, console.mdns.host or f"{console.mdns.wanted}.local")
         text = "" if code is None else notice_text(code, hosts, port)

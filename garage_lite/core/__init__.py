@@ -9,6 +9,7 @@ nothing of HTTP, S3's wire format or the command line.
     records     the stored form of the records of jobs and services
     crdt        last-writer-wins register and map
     hlc         hybrid logical clock
+    home_network  which addresses belong to the home network or to a VPN
     quorum      quorum sizes
     backoff     the pause between retries
     schedule    when a job that repeats is due

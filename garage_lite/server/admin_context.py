@@ -95,6 +95,7 @@ def _node_facts(node: Node, mesh: Mesh) -> NodeFacts:
         s3_root_domain=config.s3_api.root_domain,
         site_root_domain=config.s3_web.root_domain if config.s3_web else None,
         s3_port=_port(config.s3_api.api_bind_addr),
+        s3_host=getattr(config.s3_api.api_bind_addr, "host", None),
         s3_secure=config.s3_api.tls_certificate is not None,
         site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
         site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import HostNameTaken, NotAllowedHere
+from garage_lite.core.home_network import HOME_DOMAINS, VPN_DOMAIN
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket
@@ -23,17 +24,7 @@ from garage_lite.core.text.coded import coded
 
 LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 _DOMAIN: Final = re.compile(rf"(?:{LABEL}\.)+(?=[a-z]){LABEL}")
-_PRIVATE_SUFFIXES: Final = (
-    ".local",
-    ".localhost",
-    ".lan",
-    ".home",
-    ".internal",
-    ".arpa",
-    ".localdomain",
-    ".fritz.box",
-    ".ts.net",
-)
+_PRIVATE_SUFFIXES: Final = (*HOME_DOMAINS, VPN_DOMAIN, ".arpa")
 _DEFAULT_LABEL: Final = "garage"
 """The name that a node announces on the local network."""
 _CONFLICT_NUMBER: Final = re.compile(r"-\d{1,3}\Z")

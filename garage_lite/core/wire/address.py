@@ -93,3 +93,9 @@ def parse_peer(text: str) -> Peer:
     if len(node) != NODE_ID_BYTES:
         raise ValueError(f"{text!r}: a node id must be 64 hexadecimal digits")
     return Peer(NodeId(node), parse_address(address if "/" in address else plain(address)))
+
+
+def url_of(host: str, port: int, scheme: str = "http") -> str:
+    """Return the URL of a port as a browser writes it, which omits HTTP's default port."""
+    shown = f"[{host}]" if ":" in host else host
+    return f"http://{shown}" if (scheme, port) == ("http", 80) else f"{scheme}://{shown}:{port}"

@@ -12,6 +12,7 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from garage_lite.core.home_network import HomeNetwork, Reach, is_shared_address
 from garage_lite.core.wire.address import Address, TcpAddress
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX
 
@@ -19,6 +20,8 @@ WILDCARDS: Final = ("::", "0.0.0.0")
 _GLOBAL_SCOPE: Final = "00"
 _UNSTABLE_FLAGS: Final = 0x01 | 0x08 | 0x20 | 0x40
 """The kernel's flags of a temporary, duplicate, deprecated and tentative IPv6 address."""
+_BRIDGES: Final = ("docker", "br-", "virbr", "lxcbr", "lxdbr", "incusbr", "podman", "cni")
+"""How the names of the interfaces for containers and virtual machines begin."""
 
 
 def machine_hosts(fib_trie: str, if_inet6: str) -> list[str]:
@@ -51,20 +54,24 @@ def stable_hosts(fib_trie: str, if_inet6: str) -> list[str]:
 
 
 class LocalLink(NamedTuple):
-    """The addresses of one interface, and the IPv4 subnets that it reaches without a gateway."""
+    """The addresses of one interface, and the subnets that it reaches without a gateway."""
 
+    name: str
     hosts: tuple[str, ...]
-    subnets: tuple[ipaddress.IPv4Network, ...]
+    subnets: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]
+    link_local: tuple[str, ...] = ()
+    """Its link-local IPv6 addresses, as in `fe80::1%eth0`."""
 
     def includes(self, host: str) -> bool:
+        if "%" in host:
+            return host.partition("%")[2] == self.name
         return any(ipaddress.ip_address(host) in subnet for subnet in self.subnets)
 
 
 def local_links(hosts: Sequence[str], route_table: str, if_inet6: str) -> tuple[LocalLink, ...]:
     """Group the machine's addresses by interface, given the text of /proc/net/route and if_inet6.
 
-    Two interfaces in one subnet both get all IPv4 addresses of that subnet. An interface without an
-    IPv4 subnet is left out.
+    Two interfaces in one subnet both get all IPv4 addresses of that subnet.
     """
     subnets: dict[str, list[ipaddress.IPv4Network]] = {}
     for fields in map(str.split, route_table.splitlines()[1:]):
@@ -75,13 +82,45 @@ def local_links(hosts: Sequence[str], route_table: str, if_inet6: str) -> tuple[
             except ValueError:
                 continue
             subnets.setdefault(fields[0], []).append(subnet)
+    ipv6: dict[str, list[ipaddress.IPv6Address]] = {}
+    for fields in map(str.split, if_inet6.splitlines()):
+        if len(fields) >= 6 and len(fields[0]) == 32 and fields[5] != "lo":
+            ipv6.setdefault(fields[5], []).append(ipaddress.IPv6Address(bytes.fromhex(fields[0])))
     links = []
-    for name, found in subnets.items():
-        lines = [line for line in if_inet6.splitlines() if line.split()[-1:] == [name]]
-        ipv6, link = machine_hosts("", "\n".join(lines)), LocalLink((), tuple(found))
-        own = tuple(host for host in hosts if host in ipv6 or link.includes(host))
-        links.append(link._replace(hosts=own))
-    return tuple(link for link in links if link.hosts)
+    for name in subnets | ipv6:
+        link, addresses = LocalLink(name, (), tuple(subnets.get(name, ()))), ipv6.get(name, [])
+        own = tuple(host for host in hosts if host in map(str, addresses) or link.includes(host))
+        prefixes = (ipaddress.IPv6Network((each, 64), strict=False) for each in own if ":" in each)
+        link_local = tuple(f"{each}%{name}" for each in addresses if each.is_link_local)
+        links.append(LocalLink(name, own, (*link.subnets, *prefixes), link_local))
+    return tuple(links)
+
+
+def home_network(
+    hosts: Sequence[str], links: Sequence[LocalLink], tunnels: Sequence[str], routers: Sequence[str]
+) -> HomeNetwork:
+    """Find the VPN's addresses among the machine's `hosts`, and put the home network's first.
+
+    `tunnels` names the interfaces that look like a VPN's. One that leads to a router is not, since
+    mobile modems look the same. An IPv6 router has its interface as the scope.
+    """
+    uplinks = {link.name for link in links if any(map(link.includes, routers))}
+    names = {host: link.name for link in links for host in link.hosts}
+
+    def is_vpn(host: str) -> bool:
+        if HomeNetwork().reach(host) is Reach.ANYWHERE or names.get(host) in uplinks:
+            return False
+        # The kernel's files do not tell the interface of an IPv4 address that has no subnet.
+        is_tunnel = names[host] in tunnels if host in names else bool(tunnels)
+        return is_tunnel or is_shared_address(host)
+
+    def rank(host: str) -> tuple[bool, ...]:
+        name = names.get(host, "")
+        return is_vpn(host), name not in uplinks, name.startswith(_BRIDGES)
+
+    ordered = tuple(sorted(hosts, key=rank))
+    bare = tuple(router.partition("%")[0] for router in routers)
+    return HomeNetwork(ordered, tuple(filter(is_vpn, ordered)), bare)
 
 
 def advertised_addresses(

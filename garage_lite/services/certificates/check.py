@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from garage_lite.core.disk.fs.interfaces import gateway, machine_hosts
-from garage_lite.core.net.rpc.sockets import source_address
+from garage_lite.core.disk.fs.interfaces import home_network
 from garage_lite.core.ports import Entropy, Files
 from garage_lite.services.certificates import probe
 from garage_lite.services.certificates.diagnosis import Observations, Reply, is_public
@@ -16,7 +15,7 @@ from garage_lite.services.certificates.service import Ports
 async def observe(ports: Ports, files: Files, entropy: Entropy, domain: str) -> Observations:
     """Resolve the domain and test its ports, which must be open. This can take half a minute.
     The result is for HTTP-01; nothing that is observed depends on the challenge."""
-    own = await asyncio.to_thread(_own_addresses, files)
+    own = list((await asyncio.to_thread(home_network, files)).hosts)
     wildcard = None
     async with ports.probe.lookup_lock:
         addresses, has_ipv6_failed = await probe.resolve(domain)
@@ -42,9 +41,3 @@ async def _test_ports(ports: Ports, domain: str, address: str) -> Mapping[int, R
             test(ports.public_port, ports.https_error, is_tls=True),
         )
     )
-
-
-def _own_addresses(files: Files) -> list[str]:
-    router = gateway(files)
-    first = None if router is None else source_address(router)
-    return sorted(machine_hosts(files), key=lambda each: each != first)

@@ -13,8 +13,8 @@ from enum import StrEnum
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
-_SHARED: Final = ip_network("100.64.0.0/10")
-"""The addresses of carrier-grade NAT (RFC 6598). Tailscale uses them too."""
+from garage_lite.core.home_network import is_shared_address
+
 _PRIVATE: Final = tuple(
     ip_network(text)
     for text in (
@@ -110,7 +110,7 @@ class DnsRecord(NamedTuple):
 
 def is_public(address: str) -> bool:
     found = ip_address(address)
-    return not any(found in network for network in (_SHARED, *_PRIVATE))
+    return not (is_shared_address(str(found)) or any(found in network for network in _PRIVATE))
 
 
 def verdict(findings: Sequence[DomainFinding]) -> Level:
@@ -175,7 +175,7 @@ def _of_address(seen: Observations, address: str) -> Iterator[DomainFinding]:
 
 def _of_private_address(seen: Observations, address: str, is_here: bool) -> DomainFinding:
     if not seen.uses_dns_challenge:
-        code = "shared_address" if ip_address(address) in _SHARED else "private_address"
+        code = "shared_address" if is_shared_address(address) else "private_address"
         return DomainFinding(code, Level.PROBLEM, address)
     if is_here:
         return DomainFinding("private_here", Level.OK, address)
@@ -221,7 +221,7 @@ def _is_behind_second_nat(seen: Observations) -> bool:
 
 def _second_nat(seen: Observations) -> DomainFinding:
     address = seen.router_address or ""
-    if ip_address(address) in _SHARED:
+    if is_shared_address(address):
         return DomainFinding("carrier_nat", Level.PROBLEM, address)
     return DomainFinding("double_nat", Level.UNKNOWN, address)
 

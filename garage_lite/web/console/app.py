@@ -28,6 +28,7 @@ from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin import manual
+from garage_lite.web.admin.handlers.addresses import PROXY_SETTING
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import AdminError, WrongMethod, as_admin_error
 from garage_lite.web.admin.request_log import ACCOUNT, MAY_REPEAT, NOTE
@@ -52,6 +53,7 @@ from garage_lite.web.console.state.context import (
 )
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
+from garage_lite.web.http.origin import UNIX, Environment, joined
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import NOBODY
 from garage_lite.web.i18n import LANGUAGES
@@ -154,6 +156,7 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         content_type=request.headers.get("Content-Type", ""),
         marked=MARKER_HEADER in request.headers,
         secure=request.secure,
+        fronted=_is_fronted(ctx),
     )
     is_api = path in _ADMIN_PATHS or path.startswith(_ADMIN_PREFIXES)
     route = None
@@ -166,9 +169,10 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         info,
         form=route is not None and route.form,
         domain_url=None if https is None else https.console_url(),
+        away_url=console.node.admin.catalog.setting(PROXY_SETTING) if console.node else None,
     )
     if refusal is not None:
-        return _rejection_response(refusal, ctx)
+        return await _rejection_response(refusal, ctx)
     if path.startswith("/static/"):
         name = path.removeprefix("/static/")
         file = static_response(request, name) if request.method in ("GET", "HEAD") else None
@@ -176,6 +180,18 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
             raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
         return file
     return await _authorized(ctx, route)
+
+
+def _is_fronted(ctx: RequestContext) -> bool:
+    """Return whether a proxy on this machine, or a trusted one, has ended the browser's TLS.
+
+    A foreign page can't make a browser send the header to another origin without a preflight.
+    """
+    request, node = ctx.request, ctx.console.node
+    if "X-Forwarded-Proto" not in request.headers:
+        return False
+    trusted = ("127.0.0.0/8", "::1", UNIX, *(node.s3.settings.trusted_proxies if node else ()))
+    return Environment(ctx.console.clock, trusted).origin(request, joined(request.headers)).secure
 
 
 async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamResponse:
@@ -237,11 +253,13 @@ def _identify_operation(ctx: RequestContext, route: Route | None) -> None:
         ctx.is_audited = node is not None and not is_reading
 
 
-def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.StreamResponse:
+async def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> web.StreamResponse:
     message = ctx.t(f"guard.{refusal.code}")
     if refusal.code == "wrong_host":
         advice = "guard.name_in_file" if ctx.console.machine is None else "guard.name_in_settings"
-        message += f" {ctx.t(advice)}"
+        message += f" {await ctx.home_advice()} {ctx.t(advice)}"
+    elif refusal.code == "wrong_origin":
+        message += f" {ctx.t('guard.proxy')} {await ctx.home_advice()}"
     if ctx.request.path.startswith("/api/"):
         return as_json({"code": refusal.code, "message": message}, refusal.status)
     return web.Response(status=refusal.status, text=message + "\n")

@@ -21,12 +21,14 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.disk.fs.interfaces import gateway, machine_hosts
+from garage_lite.core.disk.fs.interfaces import home_network
+from garage_lite.core.home_network import HomeNetwork, Reach, is_shared_address
+from garage_lite.core.wire.address import url_of
 from garage_lite.web.admin.request_log import RequestLog
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.console.app import serve
-from garage_lite.web.console.auth.local_network import is_home_client, is_internet_client
 from garage_lite.web.console.state.context import Console
+from garage_lite.web.console.state.network import is_from_home, read_network
 from garage_lite.web.http.tls import Certificate
 
 log = logging.getLogger(__name__)
@@ -35,7 +37,7 @@ HTTPS_DIRECTORY: Final = "https"
 """The folder with the domain's settings and certificates, next to the console's account."""
 
 _NOT_PUBLIC: Final = (
-    "The console is not available from the internet. Open it from the local network, or run "
+    "The console is not available from the internet. To publish it, run "
     "`garage-lite domain set --public-console on` on the node."
 )
 PublicResponse = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
@@ -65,6 +67,7 @@ class ConsoleListeners:
         """Whether a domain is set and the console is not public."""
         self.public_response: PublicResponse | None = None
         """Answers the domain's requests on `http_port`, and returns None for others."""
+        console.home_urls = self.home_urls
 
     @cached_property
     def request_log(self) -> RequestLog:
@@ -72,15 +75,28 @@ class ConsoleListeners:
 
     def url(self) -> str | None:
         """Return the console's address on the local network, if it has a TCP port. It blocks."""
-        ports = [(port, address) for address, port in list(self.ports.items()) if port]
+        return next(iter(self._urls([*home_network(self._files).hosts[:1], "localhost"])), None)
+
+    def home_urls(self) -> list[str]:
+        """Return the addresses that a refusal suggests: the node's name, its address at home and
+        its address in the VPN. A stranger learns no public address from them. It blocks."""
+        network, mdns = home_network(self._files), self.console.mdns
+        private = [host for host in network.hosts[:1] if HomeNetwork().reach(host) is Reach.HOME]
+        hosts = [mdns and mdns.host, *private, *network.vpn_hosts[:1]]
+        # A port that the router may forward refuses some clients that the others accept.
+        avoided = self.http_port if self.has_public_port else None
+        return self._urls([host for host in hosts if host] or ["localhost"], avoided)
+
+    def _urls(self, hosts: list[str], avoided: int | None = None) -> list[str]:
+        """Return the URLs of the lowest port at those of `hosts` on which it listens."""
+        ports = [(port == avoided, port, at) for at, port in list(self.ports.items()) if port]
         if not ports:
-            return None
-        port, address = min(ports)
-        host = address.rpartition(":")[0].strip("[]")
-        if host in ("", "::", "0.0.0.0"):
-            host = next(iter(machine_hosts(self._files)), "localhost")
-        shown, scheme = f"[{host}]" if ":" in host else host, self._schemes[address]
-        return f"http://{shown}" if (scheme, port) == ("http", 80) else f"{scheme}://{shown}:{port}"
+            return []
+        _, port, address = min(ports)
+        bound = address.rpartition(":")[0].strip("[]")
+        if bound not in ("", "::", "0.0.0.0"):
+            hosts = [bound]
+        return [url_of(host, port, self._schemes[address]) for host in dict.fromkeys(hosts)]
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         if self.has_public_port or self.public_response is not None:
@@ -92,13 +108,23 @@ class ConsoleListeners:
                 respond = self.public_response
                 if respond is not None and (response := await respond(request)) is not None:
                     return response
-                router = await asyncio.to_thread(gateway, self._files)
-                is_home = is_home_client(request.remote, request.headers, host, router)
-                if self.has_public_port and not is_home:
-                    return not_found()
-            elif self.refuses_internet and is_internet_client(request.remote, host):
-                return not_found(_NOT_PUBLIC)
+                if self.has_public_port and not await is_from_home(
+                    self._files, request, router=False
+                ):
+                    return await self._refusal("Not found.")
+            elif self.refuses_internet and await self._is_outside(request.remote, host):
+                return await self._refusal(_NOT_PUBLIC)
         return await serve(self.console, request)
+
+    async def _is_outside(self, client: str | None, own: str) -> bool:
+        """Return whether a connection comes straight from the internet."""
+        if not client or is_shared_address(client) or HomeNetwork().includes(client, own):
+            return False
+        return not (await read_network(self._files)).includes(client, own)
+
+    async def _refusal(self, text: str) -> web.Response:
+        urls = await asyncio.to_thread(self.home_urls)
+        return not_found(f"{text} At home, open {' or '.join(urls)}")
 
     @contextlib.asynccontextmanager
     async def listen(

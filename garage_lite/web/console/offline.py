@@ -8,18 +8,16 @@ Wi-Fi settings and the removal of lost nodes.
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.disk.fs.interfaces import gateway
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.own_copy import OwnObjects, own_storage
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.service import requested_operation
-from garage_lite.web.console.auth.local_network import is_home_client
 from garage_lite.web.console.state.context import AttachedNode, RequestContext, Route
+from garage_lite.web.console.state.network import is_from_home
 
 _PAGES: Final = ("/", "/login", "/api/session")
 _FILES: Final = ("/api/objects/", "/api/search", "/api/links")
@@ -39,7 +37,7 @@ async def enter(ctx: RequestContext, route: Route | None) -> bool:
         obstacle = "offline_partial"
     elif not check.complete_ms:
         obstacle = "offline_incomplete"
-    elif not await _is_at_home(ctx):
+    elif not await is_from_home(ctx.console.files, ctx.request, router=False):
         obstacle = "offline_remote"
     elif not is_on:
         obstacle = "offline_off"
@@ -67,13 +65,6 @@ def _classify(ctx: RequestContext, route: Route | None) -> tuple[bool, bool]:
         return route.path in _PAGES, False
     is_reading = route.method == "GET" or route.path.endswith(_READING_POSTS)
     return is_reading and not route.path.startswith("/api/links"), True
-
-
-async def _is_at_home(ctx: RequestContext) -> bool:
-    request, own = ctx.request, ctx.request.get_extra_info("sockname")
-    router = await asyncio.to_thread(gateway, ctx.console.files)
-    host = own[0] if isinstance(own, tuple) else ""
-    return is_home_client(request.remote, request.headers, host, router)
 
 
 def _own_copy(node: AttachedNode) -> AttachedNode:

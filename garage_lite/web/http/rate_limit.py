@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv6Address
 from typing import Final
+
+from garage_lite.core.home_network import parse_ip
 
 TRIES_MAX: Final = 20
 SECONDS_PER_TRY: Final = 1.0
@@ -56,15 +58,7 @@ class TokenRateLimiter:
 def source_of(address: str | None) -> str:
     """Return the rate limit key: an IPv4 address, the network of an IPv6 address, or "" for a Unix
     socket."""
-    found = client_address(address)
+    found = parse_ip(address)
     if isinstance(found, IPv6Address):
         return f"{int(found) >> (128 - _IPV6_SITE_BITS):x}::"
     return "" if found is None else str(found)
-
-
-def client_address(address: str | None) -> IPv4Address | IPv6Address | None:
-    try:
-        found = ip_address((address or "").partition("%")[0])
-    except ValueError:
-        return None
-    return (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found

@@ -9,7 +9,6 @@ import pytest
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import DataDirError
-from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.handlers.snippets import (
     EXAMPLE_HOST,
     EXAMPLE_KEY,
@@ -60,20 +59,6 @@ def test_a_damaged_state_is_told() -> None:
     replace_whole(files, WHERE, "setup.json", b'{"state": "lost", "drafts": {}}')
     with pytest.raises(DataDirError, match=r"setup\.json can't be read"):
         WizardProgress(files, WHERE)
-
-
-@pytest.mark.parametrize(
-    ("address", "near"),
-    [
-        ("192.168.1.7", True), ("10.1.2.3", True), ("172.31.0.1", True), ("127.0.0.1", True),
-        ("::1", True), ("fe80::1%eth0", True), ("fd12::1", True), ("::ffff:192.168.1.7", True),
-        ("172.32.0.1", False), ("8.8.8.8", False), ("2001:db8::1", False), ("100.64.0.1", False),
-        ("::ffff:8.8.8.8", False), ("", False), (None, False),
-    ],
-)  # fmt: skip
-def test_which_clients_are_local(address: str | None, near: bool) -> None:
-    assert is_local_client(address, ["Host", "Cookie"]) is near
-    assert not is_local_client(address, ["Host", "X-Forwarded-For"])
 
 
 def test_some_space_is_left_for_the_system() -> None:

@@ -5,18 +5,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from enum import Enum
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from garage_lite.core.home_network import HomeNetwork, Reach, is_shared_address, parse_ip
 from garage_lite.core.wire.address import TcpAddress
-
-CGNAT_NETWORK: Final = IPv4Network("100.64.0.0/10")
-"""The address range for carrier-grade NAT (RFC 6598)."""
-_LOCAL_DOMAINS: Final = (
-    *(".local", ".localhost", ".localdomain", ".lan", ".home", ".home.arpa", ".internal"),
-    *(".fritz.box", ".ts.net"),
-)
-"""Names below these resolve only within a home network or a VPN."""
 
 
 class ReachableAddresses(NamedTuple):
@@ -128,16 +120,15 @@ def _advice(
 
 def is_public(host: str) -> bool:
     """Return whether the IP address is globally routable."""
-    address = _parsed(host)
+    address = parse_ip(host)
     return address is not None and address.is_global
 
 
 def is_local(host: str) -> bool:
     """Return whether an IP address or a host name has a meaning only in a private network."""
-    if _parsed(host) is not None:
+    if parse_ip(host) is not None:
         return not is_public(host)
-    name = host.lower().removesuffix(".")
-    return "." not in name or name.endswith(_LOCAL_DOMAINS)
+    return HomeNetwork().reach(host) is not Reach.ANYWHERE
 
 
 def are_local(addresses: Iterable[TcpAddress]) -> bool:
@@ -147,18 +138,3 @@ def are_local(addresses: Iterable[TcpAddress]) -> bool:
 def public_ipv6(hosts: Iterable[str]) -> str | None:
     """Return the first globally routable IPv6 address."""
     return next((host for host in hosts if ":" in host and is_public(host)), None)
-
-
-def is_shared_address(host: str) -> bool:
-    address = _parsed(host)
-    return isinstance(address, IPv4Address) and address in CGNAT_NETWORK
-
-
-def _parsed(host: str) -> IPv4Address | IPv6Address | None:
-    try:
-        address = ip_address(host.partition("%")[0])
-    except ValueError:
-        return None
-    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
-        return address.ipv4_mapped
-    return address

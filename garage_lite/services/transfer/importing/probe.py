@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -12,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ports import Clock
+from garage_lite.core.wire.discovery.reachability import is_local
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
@@ -25,7 +25,6 @@ PROBE_SECONDS: Final = 45.0
 """Shorter than the timeout of the command line's calls."""
 _BACKOFF: Final = Backoff(attempts=5, first_s=0.2, longest_s=5.0)
 _STALL_SECONDS: Final = 7.0
-_LOCAL_DOMAINS: Final = (".local", ".localhost", ".lan", ".internal", ".home.arpa")
 
 
 class Found(NamedTuple):
@@ -46,14 +45,6 @@ def endpoint_of(access: SourceAccess) -> Endpoint:
     )
 
 
-def is_local_host(host: str) -> bool:
-    """Return whether a name or address can only be on a private network."""
-    try:
-        return not ipaddress.ip_address(host).is_global
-    except ValueError:
-        return "." not in host or host.endswith(_LOCAL_DOMAINS)
-
-
 def addresses_for(typed: str) -> tuple[list[str], str]:
     """Return the URLs to try in order, and the bucket that the address names, if any.
 
@@ -65,7 +56,7 @@ def addresses_for(typed: str) -> tuple[list[str], str]:
         raise InvalidArgument(
             "An import copies whole buckets, so the address may name a bucket but no folder."
         )
-    if "://" in typed or not is_local_host(urlsplit(url).hostname or ""):
+    if "://" in typed or not is_local(urlsplit(url).hostname or ""):
         return [url], unquote(path)
     return [url, split_url(f"http://{typed.strip()}")[0]], unquote(path)
 

@@ -14,13 +14,17 @@ class PublicAddresses(TypedDict):
     """`public_endpoint` in the node's configuration"""
     proxyUrl: str | None
     """The address from SetPublicEndpoint"""
+    proxyIsVpn: bool
+    """Whether that address was set as one that works only in a VPN"""
 
 
 class SetPublicEndpointRequest(TypedDict):
-    """Garage Lite: the S3 address of the owner's proxy or tunnel."""
+    """Garage Lite: the S3 address of the owner's proxy, tunnel or VPN."""
 
     url: str
     """A URL without a path, or an empty string to remove the address"""
+    vpn: NotRequired[bool]
+    """Whether it works only in a VPN. A VPN's IP address and Tailscale's names need not say so."""
 
 
 class NodeAssignedRole(TypedDict):

@@ -1,4 +1,4 @@
-"""The public addresses of S3 and of websites, and the setting for the owner's own proxy."""
+"""The public addresses of S3 and of websites, and the setting for the owner's proxy or VPN."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from garage_lite.web.admin.api.cluster import PublicAddresses, SetPublicEndpointRequest
 
 PROXY_SETTING: Final = "public-endpoint"
+_VPN_SETTING: Final = "public-endpoint-vpn"
+"""Repeats the address if it is a VPN's. It so lapses when an older node changes the address."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
@@ -26,6 +28,10 @@ def public_s3_url(context: AdminContext) -> str | None:
     own = None if context.domain is None else context.domain.s3_url()
     proxy: str | None = context.catalog.setting(PROXY_SETTING)
     return context.facts.s3_endpoint or proxy or own
+
+
+def is_set_as_vpn(context: AdminContext, url: str | None) -> bool:
+    return url is not None and url == context.catalog.setting(_VPN_SETTING)
 
 
 def public_site_url(context: AdminContext, alias: str) -> str | None:
@@ -40,9 +46,11 @@ async def get_addresses(context: AdminContext, request: None) -> PublicAddresses
 
 @changes(ops.SetPublicEndpoint, password=False, refresh=False)
 async def set_endpoint(context: AdminContext, request: SetPublicEndpointRequest) -> PublicAddresses:
-    """Set the S3 address of the owner's proxy for the whole cluster. An empty URL removes it."""
+    """Set the S3 address of the owner's proxy or VPN for the cluster. An empty URL removes it."""
     text = trim(request["url"])
     url = parse_endpoint(text) if text else None
+    if request.get("vpn") or context.catalog.setting(_VPN_SETTING):
+        await context.settings.set(_VPN_SETTING, url if request.get("vpn") else None)
     await context.settings.set(PROXY_SETTING, url)
     return _addresses_json(context)
 
@@ -52,6 +60,7 @@ def _addresses_json(context: AdminContext) -> PublicAddresses:
         "s3Url": public_s3_url(context),
         "configuredUrl": context.facts.s3_endpoint,
         "proxyUrl": context.catalog.setting(PROXY_SETTING),
+        "proxyIsVpn": is_set_as_vpn(context, context.catalog.setting(PROXY_SETTING)),
     }
 
 

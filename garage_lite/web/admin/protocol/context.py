@@ -113,6 +113,8 @@ class NodeFacts:
     s3_root_domain: str | None = None
     site_root_domain: str | None = None
     s3_port: int | None = None
+    s3_host: str | None = None
+    """The IP address or wildcard on which S3 listens."""
     """The TCP port of the S3 API, or None if it has none."""
     s3_secure: bool = False
     """Whether the S3 port uses TLS."""

@@ -8,6 +8,5 @@ HTTP library.
     setup_code      the code that claims a new node
     rate_limit      limit on password and setup code attempts
     origin_check    Host and Origin checks against DNS rebinding and CSRF
-    local_network   whether a client is on the local network
     audit           log of changes made through the console
 """

@@ -19,20 +19,21 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
+from garage_lite.core.home_network import HOME_DOMAINS, VPN_DOMAIN
+
 SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
 _PORTS: Final = {"http": ":80", "https": ":443"}
 _DEFAULT_LABEL: Final = "garage"
 """The name that a node announces on the local network, unless the machine's name starts with it."""
 _LOCAL_NAME: Final = re.compile(
-    r"([^.]+)\.(?:local|lan|home|home\.arpa|internal|localdomain|fritz\.box|[a-z0-9-]+\.ts\.net)"
+    rf"([^.]+)(?:{'|'.join(map(re.escape, HOME_DOMAINS))}|\.[a-z0-9-]+{re.escape(VPN_DOMAIN)})"
 )
 """A machine's name below a domain that mDNS, a home router or Tailscale assigns.
 
-DNS rebinding needs a name whose address the attacker sets. The first six domains do not exist in
+DNS rebinding needs a name whose address the attacker sets. Most of these domains do not exist in
 the public DNS. `fritz.box` belongs to the router's maker. Anyone can get a name below `ts.net`, but
-Tailscale sets its address. Dynamic DNS domains such as `myfritz.net` must not be added: their users
-set the address. Other devices on the network can register names with the router, so the first label
-must also be this machine's.
+Tailscale sets its address. Other devices on the network can register names with the router, so the
+first label must also be this machine's.
 """
 _CONFLICT_NUMBER: Final = re.compile(r"-\d{1,3}\Z")
 """What mDNS and Tailscale append to a name that is taken."""
@@ -53,6 +54,8 @@ class RequestOrigin:
     without a preflight."""
     secure: bool = False
     """Whether the request arrived over TLS."""
+    fronted: bool = False
+    """Whether a trusted proxy says that the browser reached it over TLS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,15 +87,21 @@ class OriginCheck:
         self._public = _origin(url) if url else None
 
     def rejection(
-        self, request: RequestOrigin, *, form: bool = False, domain_url: str | None = None
+        self,
+        request: RequestOrigin,
+        *,
+        form: bool = False,
+        domain_url: str | None = None,
+        away_url: str | None = None,
     ) -> OriginRejection | None:
         """Return why a request is rejected, or None if it is accepted.
 
         Set `form` if an HTML form may send the request; its content type is then not checked.
         `domain_url` is the console's address under the owner's domain, while the console is public.
-        It is accepted over TLS only.
+        It is accepted over TLS only. `away_url` is the S3 address that the owner has set. Its host
+        is a name of this node, whose address no attacker sets.
         """
-        own = self._own_origin(request)
+        own = self._own_origin(request, urlsplit(away_url or "").hostname)
         if request.secure and domain_url and _origin(f"https://{request.host}") == domain_url:
             own = domain_url
         if own is None:
@@ -110,21 +119,26 @@ class OriginCheck:
             return OriginRejection(415, "wrong_content_type")
         return None
 
-    def _own_origin(self, request: RequestOrigin) -> str | None:
+    def _own_origin(self, request: RequestOrigin, away_host: str | None) -> str | None:
         """Return the origin of the console's own pages under the request's Host, or None if the
         host is not one of this node's names."""
         host = request.host.lower()
         if self._public is not None and self._public.partition("://")[2] == host:
             return self._public
         origin = _origin(f"{'https' if request.secure else 'http'}://{host}")
-        if origin is not None and self._is_own_host(urlsplit(origin).hostname or ""):
+        name = urlsplit(origin or "").hostname or ""
+        # Some proxies rewrite both headers to the address to which they connect.
+        is_rewritten = request.origin == origin and (is_ip(name) or name == "localhost")
+        if request.fronted and not is_rewritten:
+            origin = _origin(f"https://{host}")
+        elif self._is_own_host(name):
             return origin
         if self._public is not None:
             # A proxy may drop the port, as nginx's `$host` does, or add the default one.
             public = urlsplit(self._public)
             if host in (public.hostname, public.netloc + _PORTS[public.scheme]):
                 return self._public
-        return None
+        return origin if name == away_host or self._is_own_host(name) else None
 
     def _is_own_host(self, name: str) -> bool:
         name = name.removesuffix(".")

@@ -15,9 +15,9 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.request_log import ACCOUNT, NOTE
 from garage_lite.web.console.auth.account import PASSWORD_PASSES
-from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
 from garage_lite.web.console.state.context import SESSION_COOKIE, RequestContext
+from garage_lite.web.console.state.network import is_from_home
 from garage_lite.web.http.redaction import HIDDEN
 from garage_lite.web.http.request import WRONG_PASSWORD
 
@@ -61,7 +61,9 @@ class Attempt:
     """One try at a password or code. It counts as a failure, for the client's address and for the
     account, until `succeeded` is called. Concurrent tries therefore can't exceed the limits."""
 
-    def __init__(self, ctx: RequestContext, account: Account | None, unknown: str = "") -> None:
+    def __init__(
+        self, ctx: RequestContext, account: Account | None, is_home: bool, unknown: str = ""
+    ) -> None:
         """`unknown` is a typed name that no account has. It is limited like the others."""
         console, request = ctx.console, ctx.request
         self._console, self._request, self._address = console, request, request.remote
@@ -71,7 +73,7 @@ class Attempt:
         stamp = account.login_stamp if account else 0
         # Strangers must not lock people out at home, or where they are logged in already.
         self._is_known = any(s.address == self._address and s.stamp == stamp for s in sessions) or (
-            self._name == NODE_ADMIN and is_local_client(self._address, request.headers)
+            self._name == NODE_ADMIN and is_home
         )
         self.is_allowed = not self.wait_seconds()
         # A name that no account has may be a password that was typed into the wrong field.
@@ -93,6 +95,13 @@ class Attempt:
         self._console.rate_limiter.undo(self._address)
         if self._name == NODE_ADMIN and self._console.account.second_factor is None:
             self._console.rate_limiter.succeeded(self._address)
+
+
+async def require_home(ctx: RequestContext) -> None:
+    """Raise AdminError unless the client may use the setup code. A node without a password may be
+    exposed to the internet by accident, and scanners find such pages within minutes."""
+    if not await is_from_home(ctx.console.files, ctx.request):
+        raise AdminError("AccessDenied", f"{ctx.t('claim.far')} {await ctx.home_advice()}")
 
 
 def typed_password(text: str) -> str:
@@ -118,7 +127,7 @@ async def is_password(ctx: RequestContext, account: Account | None, password: st
 
 async def require_password(ctx: RequestContext, password: str) -> None:
     """Check the user's password, for actions that need more than a session. Raises AdminError."""
-    attempt = Attempt(ctx, ctx.account)
+    attempt = Attempt(ctx, ctx.account, await is_from_home(ctx.console.files, ctx.request))
     if not attempt.is_allowed:
         raise AdminError("TooManyRequests", ctx.t("login.wait", n=10))
     if not await is_password(ctx, ctx.account, password):
@@ -137,18 +146,19 @@ def wrong_code_text(ctx: RequestContext) -> str:
     return ctx.t("welcome.wrong_code", time=f"{now[:10]} {now[11:16]} UTC")
 
 
-def require_code(ctx: RequestContext, typed: object) -> SecondFactor | None:
+async def require_code(ctx: RequestContext, typed: object) -> SecondFactor | None:
     """Check a code before the user's second factor is removed or replaced, as the login does.
 
     Return the factor with the code used up, or None if the user has none. Nothing is stored, so a
     change that fails costs no recovery code. Raises AdminError.
     """
+    is_home = await is_from_home(ctx.console.files, ctx.request)
     console, factor = ctx.console, second_factor_of(ctx, ctx.account)
     if factor is None:
         return None
     if not typed:
         raise AdminError("AccessDenied", ctx.t("welcome.code_needed"))
-    attempt = Attempt(ctx, ctx.account)
+    attempt = Attempt(ctx, ctx.account, is_home)
     if not attempt.is_allowed:
         raise AdminError("TooManyRequests", ctx.t("login.wait", n=10))
     stored, unsaved = console.unsaved_factors.get(ctx.account_id, (None, factor))

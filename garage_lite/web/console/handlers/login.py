@@ -36,6 +36,7 @@ from garage_lite.web.console.state.context import (
     RequestContext,
     Route,
 )
+from garage_lite.web.console.state.network import is_from_home
 from garage_lite.web.console.state.page import (
     button,
     checkbox,
@@ -75,7 +76,7 @@ async def log_in(ctx: RequestContext) -> web.StreamResponse:
         account = ctx.node.admin.catalog.account_named(name)
         if account is None:
             account, unknown = Account(name, 0), name
-    attempt = Attempt(ctx, account, unknown)
+    attempt = Attempt(ctx, account, await is_from_home(ctx.console.files, ctx.request), unknown)
     if not attempt.is_allowed:
         return _refused(ctx, name, remember, attempt)
     if "ticket" in fields:

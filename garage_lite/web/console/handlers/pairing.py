@@ -18,6 +18,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
 from garage_lite.core.net.rpc.identity import key_from_seed
@@ -28,6 +29,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.handlers.pairing_client import PairingTarget, pair_with
 from garage_lite.web.console.state.context import Handler, RequestContext, Route, as_json
+from garage_lite.web.console.state.network import read_network
 
 SKEW_SECONDS_MAX: Final = 900
 """S3 rejects requests whose clock skew is larger than this."""
@@ -119,6 +121,8 @@ async def pair(ctx: RequestContext) -> web.StreamResponse:
     # The new machine may run a release that does not do this itself.
     zone = existing_spelling(" ".join(zone.split()), {role.zone for role in roles.values()})
     wishes = {"zone": zone, "offlineReading": more.get("offlineReading") is True}
+    if not (await read_network(ctx.console.files)).includes(host):
+        raise InvalidArgument("A new box can only be added from its own network.")
     target = PairingTarget(host, port)
     hostname = await pair_with(ctx.node, ctx.console.entropy, target, code, wishes)
     return as_json({"hostname": hostname})

@@ -10,15 +10,15 @@ from typing import Any, Final, NamedTuple
 
 import aiohttp
 
-from garage_lite.core.errors import InvalidArgument, Unavailable
+from garage_lite.core.errors import Unavailable
 from garage_lite.core.ports import Entropy
+from garage_lite.core.wire.address import url_of
 from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.outgoing.client import SHORT_SECONDS, direct_route, new_session
 from garage_lite.outgoing.failures import FAILURES, classify
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.console.auth.local_network import is_local_client
 from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.state.context import AttachedNode
 
@@ -39,8 +39,7 @@ class PairingTarget(NamedTuple):
     @property
     def url(self) -> str:
         """The console's origin as a browser writes it, which omits the default port."""
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"http://{host}" if self.port == 80 else f"http://{host}:{self.port}"
+        return url_of(self.host, self.port)
 
 
 async def pair_with(
@@ -53,11 +52,8 @@ async def pair_with(
     """Pair with a new machine, and return its name once it is a node of this cluster.
 
     `wishes` has its "zone" and "offlineReading". Older releases ignore the latter.
-    Raises WrongCode, Unavailable with the machine's reason, or InvalidArgument if the address is
-    not on the local network.
+    Raises WrongCode, or Unavailable with the machine's reason.
     """
-    if not is_local_client(target.host, ()):
-        raise InvalidArgument("A new box can only be added from its own network.")
     mesh = node.admin.require_mesh()
     # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": target.url, "X-Garage-Lite": "1"}

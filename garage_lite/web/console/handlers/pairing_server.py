@@ -23,7 +23,7 @@ from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, Wro
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
-from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.handlers.credentials import require_home
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.wizard_state import WizardEvent
@@ -33,7 +33,7 @@ CAPACITY_PERCENT: Final = 80
 
 
 async def identify(ctx: RequestContext) -> web.StreamResponse:
-    _require_pairable(ctx)
+    await _require_pairable(ctx)
     console = ctx.console
     hostname = "" if console.machine is None else console.machine.hostname
     identity = {"id": console.pairing.id.hex(), "hostname": hostname, "version": __version__}
@@ -43,7 +43,7 @@ async def identify(ctx: RequestContext) -> web.StreamResponse:
 async def begin(ctx: RequestContext) -> web.StreamResponse:
     """Start the key exchange. It counts as a failed attempt until `confirm` proves that the code
     was correct."""
-    code = _require_pairable(ctx)
+    code = await _require_pairable(ctx)
     console, address = ctx.console, ctx.request.remote
     if console.rate_limiter.wait_seconds(address, console.now_s):
         raise AdminError("TooManyRequests", "Too many wrong codes: wait a few minutes.")
@@ -65,7 +65,7 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def confirm(ctx: RequestContext) -> web.StreamResponse:
-    _require_pairable(ctx)
+    await _require_pairable(ctx)
     given = _bytes(await ctx.json(), "confirmation")
     confirmation = ctx.console.pairing.confirm(given, ctx.console.clock.monotonic_ms())
     ctx.console.rate_limiter.succeeded(ctx.request.remote)
@@ -75,7 +75,7 @@ async def confirm(ctx: RequestContext) -> web.StreamResponse:
 async def enter(ctx: RequestContext) -> web.StreamResponse:
     """Join the cluster and return the encrypted result: {"error": None, "name": the node's name},
     or {"error": the reason for the failure}."""
-    _require_pairable(ctx)
+    await _require_pairable(ctx)
     console = ctx.console
     sealed = _bytes(await ctx.json(), "sealed")
     wanted, key = console.pairing.open_request(sealed, ctx.console.clock.monotonic_ms())
@@ -116,11 +116,10 @@ async def _join(ctx: RequestContext, join: str, zone: str) -> None:
         ctx.console.mdns.refresh_soon()
 
 
-def _require_pairable(ctx: RequestContext) -> str:
+async def _require_pairable(ctx: RequestContext) -> str:
     """Check that this client may pair with the machine, and return the setup code. Raises
     AdminError."""
-    if not is_local_client(ctx.request.remote, ctx.request.headers):
-        raise AdminError("AccessDenied", ctx.t("claim.far"))
+    await require_home(ctx)
     code = ctx.console.account.setup_code()
     if code is None or not ctx.console.is_new:
         raise AdminError("AccessDenied", "This node has already been set up.")

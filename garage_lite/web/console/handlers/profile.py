@@ -123,7 +123,8 @@ async def add_second_factor(ctx: RequestContext) -> web.StreamResponse:
     secret, codes = str(fields.get("secret")), new_recovery_codes(ctx.console.entropy)
     if not re.fullmatch("[A-Z2-7]{32}", secret):
         raise bad_request(coded("login.secret", "`secret` must be the one that the node offered."))
-    old, now_s = require_code(ctx, fields.get("oldCode")), ctx.console.clock.now_ms() // 1000
+    old = await require_code(ctx, fields.get("oldCode"))
+    now_s = ctx.console.clock.now_ms() // 1000
     factor = after_use(new_factor(secret, codes), str(fields.get("code", "")), now_s)
     if factor is None:
         raise bad_request(wrong_code_text(ctx))
@@ -136,7 +137,7 @@ async def add_second_factor(ctx: RequestContext) -> web.StreamResponse:
 async def remove_second_factor(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.json()
     await require_password(ctx, str(fields.get("password", "")))
-    if require_code(ctx, fields.get("code")) is not None:
+    if await require_code(ctx, fields.get("code")) is not None:
         await _set_second_factor(ctx, None)
     return as_json({})
 

@@ -37,7 +37,7 @@ from garage_lite.core.store.share_links import (
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
-from garage_lite.web.console.handlers.endpoints import s3_endpoint
+from garage_lite.web.console.handlers.endpoints import Endpoint, link_addresses, s3_endpoints
 from garage_lite.web.console.objects.request import (
     folder_from,
     object_handler,
@@ -67,7 +67,7 @@ async def create_link(ctx: RequestContext) -> web.StreamResponse:
     if not _is_usable(files, link, version):
         denied = "links.upload_denied" if link.kind == LinkKind.UPLOAD else "links.denied"
         raise AdminError("InvalidRequest", ctx.t(denied))
-    shown = _link_json(ctx, link)
+    shown = _link_json(ctx, link, await s3_endpoints(ctx))
     try:
         await _links(ctx).add(link, admin.clock.now_ms(), may_extend=may_extend)
     except TooManyLinks as error:
@@ -145,11 +145,11 @@ async def list_links(ctx: RequestContext) -> web.StreamResponse:
                 has_file[link] = found is not None and found.etag_text == link.etag
 
     await admin.storage.tables.active.read_each(look_up, to_files)
-    shown = []
+    shown, endpoints = [], await s3_endpoints(ctx) if links else []
     for link in links:
         await asyncio.sleep(0)
         with suppress(NoSuchBucket):  # It was deleted meanwhile, which has ended its links.
-            shown.append({**_link_json(ctx, link), "hasFile": has_file.get(link)})
+            shown.append({**_link_json(ctx, link, endpoints), "hasFile": has_file.get(link)})
     return as_json(shown)
 
 
@@ -174,10 +174,10 @@ def _links(ctx: RequestContext) -> ShareLinks:
     return ShareLinks(admin.settings, admin.catalog, admin.facts.node)
 
 
-def _link_json(ctx: RequestContext, link: ShareLink) -> dict[str, Any]:
+def _link_json(ctx: RequestContext, link: ShareLink, endpoints: list[Endpoint]) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "id": link.id,
-        "url": f"{s3_endpoint(ctx)}{SHARE_PATH}{link.token}",
+        **link_addresses(endpoints, lambda s3: f"{s3}{SHARE_PATH}{link.token}"),
         "bucket": bucket_name(ctx.node.admin, link.bucket),
         "file": link.key,
         "until": link.expires_ms,

@@ -16,7 +16,7 @@ from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.handlers.endpoints import s3_endpoint
+from garage_lite.web.console.handlers.endpoints import link_addresses, s3_endpoints
 from garage_lite.web.console.objects.request import object_handler, requested_files, requested_key
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.s3.auth.signer import Signer
@@ -66,8 +66,8 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
     region = ctx.node.s3.settings.region
     query = {"response-content-disposition": "attachment"}
     signer = Signer(access_key.id, access_key.secret, region, now_s)
-    url = signer.url(s3_endpoint(ctx), path, query, seconds)
-    return as_json({"url": url, "until": (now_s + seconds) * 1000, "key": access_key.name.value})
+    link = link_addresses(await s3_endpoints(ctx), lambda s3: signer.url(s3, path, query, seconds))
+    return as_json({**link, "until": (now_s + seconds) * 1000, "key": access_key.name.value})
 
 
 ROUTES: Final = (Route("POST", "/api/objects/{bucket}/share", object_handler(share)),)

@@ -146,6 +146,8 @@ class Console:
         self.mdns: MdnsResponder | None = None
         """Discovers other nodes on the local network. None if the console is only reachable from
         this machine."""
+        self.home_urls: Callable[[], list[str]] = list
+        """Returns the addresses that a refusal suggests. It blocks."""
         self.services = Services()
         """The services that also work while no node runs."""
         self._own_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
@@ -277,6 +279,11 @@ class RequestContext:
     def message(self, english: str) -> str:
         """Return a message of the server, such as an error, in the user's language."""
         return translate_message(self.language, english)
+
+    async def home_advice(self) -> str:
+        """Return a sentence with the addresses at which the console works, if it has a TCP port."""
+        urls = await asyncio.to_thread(self.console.home_urls)
+        return self.t("guard.use", urls=", ".join(urls)) if urls else ""
 
     def stream(self, status: int = 200) -> web.StreamResponse:
         """Return a response whose body is written after `await response.prepare(ctx.request)`."""

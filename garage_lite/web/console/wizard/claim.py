@@ -20,9 +20,8 @@ from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_pro
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS, UpdateSettings, save_settings
 from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
-from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
-from garage_lite.web.console.auth.local_network import is_local_client
+from garage_lite.web.console.handlers.credentials import require_home
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
@@ -43,8 +42,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
 
 async def claim(ctx: RequestContext) -> web.StreamResponse:
     console, request = ctx.console, ctx.request
-    if not is_local_client(request.remote, request.headers):
-        raise AdminError("AccessDenied", ctx.t("claim.far"))
+    await require_home(ctx)
     if console.account.is_claimed:
         return _already_claimed(ctx)
     fields = await ctx.form()

@@ -8,6 +8,7 @@ from typing import Final
 
 from aiohttp import web
 
+from garage_lite.core.home_network import Reach
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission, Versioning
 from garage_lite.outgoing.client import REQUEST_SECONDS, direct_route, new_session
@@ -21,7 +22,7 @@ from garage_lite.web.admin.handlers.durability import (
     zone_warnings,
 )
 from garage_lite.web.admin.handlers.health_reports import cluster_state
-from garage_lite.web.console.handlers.endpoints import bucket_access
+from garage_lite.web.console.handlers.endpoints import bucket_access, s3_endpoints
 from garage_lite.web.console.handlers.snippets import (
     BucketAccess,
     Snippet,
@@ -107,7 +108,8 @@ def _key(ctx: RequestContext) -> AccessKey:
 
 
 async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> web.Response:
-    t, access = ctx.t, bucket_access(ctx, _key(ctx), ctx.progress.drafts["bucket"])
+    url, reach = (await s3_endpoints(ctx))[0]
+    t, access = ctx.t, bucket_access(ctx, url, _key(ctx), ctx.progress.drafts["bucket"])
     opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
     is_for_files = ctx.progress.drafts.get("purpose") == "files"
@@ -115,7 +117,7 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
     application = (
         f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
         f"<h2>{escape(t('connect.access'))}</h2><p>{escape(t('connect.intro'))}</p>"
-        f"{_facts(ctx, access)}{_deletion_hint(ctx)}"
+        f"{_facts(ctx, access, reach)}{_deletion_hint(ctx)}"
         f'<form method="post" action="/setup/test">{test_button}</form>{result}</section>'
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
     )
@@ -129,13 +131,14 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
     return step_page(ctx, "connect", body, scripts=("connect.js",))
 
 
-def _facts(ctx: RequestContext, access: BucketAccess) -> str:
+def _facts(ctx: RequestContext, access: BucketAccess, reach: Reach) -> str:
     items = "".join(
         f'<dt>{escape(ctx.t(f"connect.{name}"))}</dt><dd class="secret">'
         f"<code data-copy{' data-hide' if name == 'secret' else ''}>{escape(value)}</code></dd>"
         for name, value in access.facts.items()
     )
-    return f'<dl class="facts">{items}</dl><p class="hint">{escape(ctx.t("connect.again"))}</p>'
+    hint = f"{ctx.t(f'key.reach_{reach}')} {ctx.t('connect.again')}"
+    return f'<dl class="facts">{items}</dl><p class="hint">{escape(hint)}</p>'
 
 
 def _deletion_hint(ctx: RequestContext) -> str:

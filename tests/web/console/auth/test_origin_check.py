@@ -121,3 +121,40 @@ def test_a_form_needs_the_origin_alone() -> None:
 def test_the_default_port_may_be_spelled_out(host: str, origin: str, is_accepted: bool) -> None:
     request = RequestOrigin("POST", host, origin, marked=True)
     assert (OriginCheck(["garage"]).rejection(request) is None) is is_accepted
+
+
+@pytest.mark.parametrize(
+    ("host", "origin", "expected"),
+    [
+        ("garage.t1.ts.net", "https://garage.t1.ts.net", 200),
+        ("garage.t1.ts.net:8443", "https://garage.t1.ts.net:8443", 200),
+        ("192.168.1.7", "https://192.168.1.7", 200),
+        ("127.0.0.1:3903", "http://127.0.0.1:3903", 200),
+        ("box.example.org", "https://box.example.org", 200),
+        ("garage.t1.ts.net", "http://garage.t1.ts.net", 403),
+        ("garage.t1.ts.net", "https://garage.t1.ts.net:8443", 403),
+        ("garage.t1.ts.net", "https://other.t1.ts.net", 403),
+        ("evil.example", "https://evil.example", 421),
+    ],
+)
+def test_behind_an_https_front(host: str, origin: str, expected: int) -> None:
+    assert status(host, origin, "POST", marked=True, fronted=True) == expected
+
+
+def test_a_front_that_drops_the_port_does_not_admit_the_pages_of_the_default_port() -> None:
+    guard = OriginCheck(["garage"], "https://garage.lan:8443")
+    for origin, is_accepted in (("https://garage.lan:8443", True), ("https://garage.lan", False)):
+        request = RequestOrigin("POST", "garage.lan", origin, marked=True, fronted=True)
+        assert (guard.rejection(request, away_url="https://garage.lan") is None) is is_accepted
+
+
+def test_the_name_of_the_away_address_is_accepted() -> None:
+    away = "http://nas.vpn.example.org:3900"
+
+    def refusal(host: str, origin: str) -> int | None:
+        refused = GUARD.rejection(RequestOrigin("POST", host, origin, marked=True), away_url=away)
+        return refused and refused.status
+
+    assert refusal("nas.vpn.example.org", "http://nas.vpn.example.org") is None
+    assert refusal("nas.vpn.example.org", away) == 403
+    assert refusal("x.nas.vpn.example.org", "http://x.nas.vpn.example.org") == 421

@@ -2,6 +2,7 @@
 import { change, request } from "../api.js";
 import { sanitizeName, t } from "../texts.js";
 import { html, useEffect, useState } from "../view.js";
+import { Address } from "./address.js";
 import { Copyable } from "./copy.js";
 import { Dialog } from "./dialog.js";
 import { permanentDeleteFrom } from "./permanent-delete.js";
@@ -37,7 +38,7 @@ export function KeyDetails({ made, bucket }) {
     <dt>${t("key.id")}</dt><dd><${Copyable} text=${made.accessKeyId} label=${t("key.id")} /></dd>
     <dt>${t("key.secret")}</dt><dd><${Copyable} text=${made.secretAccessKey} label=${t("key.secret")} secret /></dd>
     ${address?.s3 && html`
-      <dt>${t("key.endpoint")}</dt><dd><${Copyable} text=${address.s3} label=${t("key.endpoint")} /></dd>
+      <dt>${t("key.endpoint")}</dt><dd><${Address} of=${address} label=${t("key.endpoint")} /></dd>
       <dt>${t("key.region")}</dt><dd><${Copyable} text=${address.region} label=${t("key.region")} /></dd>`}
     ${bucket && html`<dt>${t("key.bucket")}</dt><dd><${Copyable} text=${bucket} label=${t("key.bucket")} /></dd>`}
   </dl>`;

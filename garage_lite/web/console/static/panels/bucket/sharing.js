@@ -1,6 +1,6 @@
 // Creates a link with which anyone can download a file or a folder, or send files to a folder.
 import { change, request } from "../../api.js";
-import { Copyable } from "../../parts/copy.js";
+import { Address } from "../../parts/address.js";
 import { Dialog, Field } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
@@ -12,9 +12,6 @@ import { MissingThumbnails } from "./browser/missing-thumbnails.js";
 import { nameOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
-/** Hosts that are only reachable from the local network. */
-const LOCAL_HOSTS =
-  /^[^.[]+$|\.(local|lan|home|home\.arpa|internal|localdomain|fritz\.box)$|^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))\.|^\[(::1|f[cde])/;
 
 /** Return a share link, or a presigned URL while a node is too old to serve share links. */
 const linkTo = async (bucket, key, body) =>
@@ -41,13 +38,13 @@ export function ShareDialog({ bucket, object, close }) {
       ${
         link
           ? html`<div class="share stack">
-        <${Copyable} text=${link.url} label=${t("sharing.link")} />
+        <${Address} of=${link} label=${t("sharing.link")} />
         <p>${t("sharing.until", { when: dateTime(link.until) })} ${
           link.id &&
           html`<a href=${user.administrator ? to("buckets", bucket.id, "access") : to("keys")} onClick=${close}>${t("links.manage")}</a>`
         }</p>
         ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${object.key} />`}
-        ${LOCAL_HOSTS.test(new URL(link.url).hostname) && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
+        ${link.reach === "home" && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
         ${
           link.id
             ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
