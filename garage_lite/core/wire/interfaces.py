@@ -60,7 +60,6 @@ class LocalLink(NamedTuple):
     hosts: tuple[str, ...]
     subnets: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]
     link_local: tuple[str, ...] = ()
-    """Its link-local IPv6 addresses, as in `fe80::1%eth0`."""
 
     def includes(self, host: str) -> bool:
         if "%" in host:
@@ -91,7 +90,7 @@ def local_links(hosts: Sequence[str], route_table: str, if_inet6: str) -> tuple[
         link, addresses = LocalLink(name, (), tuple(subnets.get(name, ()))), ipv6.get(name, [])
         own = tuple(host for host in hosts if host in map(str, addresses) or link.includes(host))
         prefixes = (ipaddress.IPv6Network((each, 64), strict=False) for each in own if ":" in each)
-        link_local = tuple(f"{each}%{name}" for each in addresses if each.is_link_local)
+        link_local = tuple(str(each) for each in addresses if each.is_link_local)
         links.append(LocalLink(name, own, (*link.subnets, *prefixes), link_local))
     return tuple(links)
 

@@ -12,9 +12,9 @@ import contextlib
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Final, cast
+from typing import Any, Final
 
-from garage_lite.core.net.rpc.sockets import MulticastSocket, multicast_socket
+from garage_lite.core.net.rpc.sockets import MulticastSocket, multicast_socket, scoped_host
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.discovery.dns import BadMessage, DnsMessage, decode, encode
@@ -23,6 +23,7 @@ from garage_lite.core.wire.discovery.mdns import Announcer, Neighbour, Neighbour
 log = logging.getLogger(__name__)
 
 GROUP: Final = "224.0.0.251"
+IPV6_GROUP: Final = "ff02::fb"
 PORT: Final = 5353
 LOOPBACK: Final = "127.0.0.1"
 TICK_SECONDS: Final = 0.25
@@ -55,8 +56,8 @@ class MdnsResponder:
         self.wanted = wanted
         self._neighbours = Neighbours()
         self._announcer: Announcer | None = None
-        self._socket: MulticastSocket | None = None
-        self._transport: asyncio.DatagramTransport | None = None
+        self._sockets: dict[str, tuple[MulticastSocket, asyncio.DatagramTransport]] = {}
+        """By multicast group."""
         self._task: asyncio.Task[None] | None = None
         self._conflicts: list[tuple[str, DnsMessage]] = []
         """Source address and message of each claim to this node's name. The source may be a new
@@ -80,8 +81,8 @@ class MdnsResponder:
         await cancel_and_wait(self._task)
         if self._announcer is not None:
             self._send(self._announcer.goodbye())
-        if self._transport is not None:
-            self._transport.close()
+        for _, transport in self._sockets.values():
+            transport.close()
 
     def neighbours(self) -> list[Neighbour]:
         """Return the nodes seen on the local network, including this one.
@@ -114,42 +115,46 @@ class MdnsResponder:
     async def _refresh(self, now_ms: int) -> None:
         """Refresh the machine's addresses and the records to announce."""
         offer = await asyncio.to_thread(self._offer)
-        hosts = [host for host in offer.hosts if ":" not in host]
-        if not hosts:
-            return
-        try:
-            if self._socket is None:
-                self._socket = multicast_socket(GROUP, self._port)
-                loop = asyncio.get_running_loop()
-                self._transport, _ = await loop.create_datagram_endpoint(
-                    lambda: _DatagramProtocol(self._on_datagram), sock=self._socket.socket
-                )
-            self._socket.join(hosts)
-        except OSError as error:
-            log.debug("multicast DNS can't be spoken: %s", error)
+        ipv6 = [f"::%{link.name}" for link in offer.links if any(":" in h for h in link.hosts)]
+        await self._join(GROUP, [host for host in offer.hosts if ":" not in host])
+        await self._join(IPV6_GROUP, ipv6)
+        if not (self._sockets and offer.hosts):
             return
         if self._announcer is None:
             self._announcer = Announcer(self.wanted, offer, now_ms)
         elif offer != self._announcer.offer:
             self._announcer.changed(offer, now_ms)
 
+    async def _join(self, group: str, hosts: list[str]) -> None:
+        try:
+            if hosts and group not in self._sockets:
+                opened = multicast_socket(group, self._port)
+                transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
+                    lambda: _DatagramProtocol(partial(self._on_datagram, group)), sock=opened.socket
+                )
+                self._sockets[group] = opened, transport
+            if group in self._sockets:
+                self._sockets[group][0].join(hosts)
+        except OSError as error:
+            log.debug("multicast DNS can't be spoken: %s", error)
+
     def _send(self, messages: list[DnsMessage]) -> None:
-        if self._socket is not None:
+        for opened, _ in self._sockets.values():
             for message in messages:
-                self._socket.send_each(partial(self._encoded, message))
+                opened.send_each(partial(self._encoded, message))
 
     def _encoded(self, message: DnsMessage, host: str) -> bytes:
         """Encode a message for the network of the address `host`."""
         announcer = self._announcer
         return encode(message if announcer is None else announcer.for_network(message, host))
 
-    def _on_datagram(self, data: bytes, place: tuple[str, int]) -> None:
+    def _on_datagram(self, group: str, data: bytes, place: tuple[Any, ...]) -> None:
         try:
             message = decode(data)
         except BadMessage:
             return
-        now_ms = self._clock.monotonic_ms()
-        self._neighbours.received(message, now_ms, place[0])
+        now_ms, source = self._clock.monotonic_ms(), scoped_host(place)
+        self._neighbours.received(message, now_ms, source)
         if self._announcer is None:
             return
         if message.is_response:
@@ -157,9 +162,9 @@ class MdnsResponder:
                 self._conflicts.append((place[0], message))
             return
         legacy = place[1] != self._port
-        for answer in self._announcer.received(message, now_ms, legacy=legacy, source=place[0]):
-            if answer.unicast and self._transport is not None:
-                self._transport.sendto(self._encoded(answer.message, place[0]), place)
+        for answer in self._announcer.received(message, now_ms, legacy=legacy, source=source):
+            if answer.unicast and group in self._sockets:
+                self._sockets[group][1].sendto(self._encoded(answer.message, source), place)
             else:
                 self._send([answer.message])
 
@@ -169,7 +174,8 @@ class MdnsResponder:
         Claims from this machine are ignored. One conflict per tick is enough, because the next
         query reveals any others.
         """
-        own = (LOOPBACK, *announcer.offer.hosts)
+        link_local = (host for link in announcer.offer.links for host in link.link_local)
+        own = (LOOPBACK, *announcer.offer.hosts, *link_local)
         others = [message for place, message in self._conflicts if place not in own]
         self._conflicts.clear()
         if others:
@@ -177,12 +183,12 @@ class MdnsResponder:
 
 
 class _DatagramProtocol(asyncio.DatagramProtocol):
-    def __init__(self, on_datagram: Callable[[bytes, tuple[str, int]], None]) -> None:
+    def __init__(self, on_datagram: Callable[[bytes, tuple[Any, ...]], None]) -> None:
         self._on_datagram = on_datagram
 
-    def datagram_received(self, data: bytes, addr: tuple[str | int, int]) -> None:
+    def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
         with contextlib.suppress(OSError):
-            self._on_datagram(data, cast(tuple[str, int], addr[:2]))
+            self._on_datagram(data, addr)
 
     def error_received(self, exc: Exception) -> None:
         log.debug("multicast DNS: %s", exc)

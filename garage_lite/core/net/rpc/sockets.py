@@ -11,8 +11,9 @@ import contextlib
 import errno
 import select
 import socket
+import sys
 from collections.abc import Callable, Collection
-from typing import Final
+from typing import Any, Final
 
 from garage_lite.core import optional
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -176,41 +177,61 @@ class MulticastSocket:
     def join(self, hosts: Collection[str]) -> None:
         """Be a member of the group on exactly the interfaces with these local addresses.
 
-        An interface that cannot join is skipped.
+        For an IPv6 group, only their scope counts, as in `::%eth0`. An interface that cannot join
+        is skipped.
         """
         for host in self._joined - set(hosts):
             with contextlib.suppress(OSError):  # the membership ended when the address was removed
-                self._set_membership(socket.IP_DROP_MEMBERSHIP, host)
+                self._set_membership(host, joins=False)
             self._joined.discard(host)
-        for host in set(hosts) - self._joined:
+        for host in hosts:  # An interface that was plugged in again has lost its membership.
             with contextlib.suppress(OSError):
-                self._set_membership(socket.IP_ADD_MEMBERSHIP, host)
+                self._set_membership(host, joins=True)
                 self._joined.add(host)
 
-    def _set_membership(self, option: int, host: str) -> None:
-        pair = socket.inet_aton(self._group) + socket.inet_aton(host)
-        self.socket.setsockopt(socket.IPPROTO_IP, option, pair)
-
-    def send(self, data: bytes) -> None:
-        """Send a datagram on each interface. If it cannot be sent immediately, it is dropped."""
-        self.send_each(lambda _: data)
+    def _set_membership(self, host: str, *, joins: bool) -> None:
+        if ":" in host:
+            level, interface = socket.IPPROTO_IPV6, _index(host).to_bytes(4, sys.byteorder)
+            option = socket.IPV6_JOIN_GROUP if joins else socket.IPV6_LEAVE_GROUP
+        else:
+            level, interface = socket.IPPROTO_IP, socket.inet_aton(host)
+            option = socket.IP_ADD_MEMBERSHIP if joins else socket.IP_DROP_MEMBERSHIP
+        group = socket.inet_pton(self.socket.family, self._group)
+        self.socket.setsockopt(level, option, group + interface)
 
     def send_each(self, data: Callable[[str], bytes]) -> None:
-        """Like `send`, with the datagram `data(host)` for the interface with the address `host`."""
+        """Send `data(host)` on each joined interface. What can't be sent at once is dropped."""
         for host in self._joined:
             with contextlib.suppress(OSError):
+                if ":" in host:
+                    self.socket.sendto(data(host), (self._group, self._port, 0, _index(host)))
+                    continue
                 interface = socket.inet_aton(host)
                 self.socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, interface)
                 self.socket.sendto(data(host), (self._group, self._port))
 
 
+def _index(host: str) -> int:
+    return socket.if_nametoindex(host.partition("%")[2])
+
+
+def scoped_host(place: tuple[Any, ...]) -> str:
+    """Return the host of a socket address, with its interface if it is link-local. Raises
+    OSError."""
+    return f"{place[0]}%{socket.if_indextoname(place[3])}" if any(place[3:]) else str(place[0])
+
+
 def multicast_socket(group: str, port: int) -> MulticastSocket:
     """Return a multicast socket that shares its port with other local programs. Raises OSError."""
-    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    sock = socket.socket(socket.AF_INET6 if ":" in group else socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         optional.tune_socket(sock, socket.SOL_SOCKET, {"SO_REUSEPORT": 1})
-        sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 255)
+        if ":" in group:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        else:
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 255)
         sock.bind(("", port))
         sock.setblocking(False)
     except OSError:

@@ -79,13 +79,13 @@ class ServiceInfo:
     """The networks that these addresses are on. Empty if the system does not report them."""
 
     def hosts_seen_from(self, source: str) -> tuple[str, ...]:
-        """Return the addresses that are valid on the network of the IPv4 address `source` (RFC
+        """Return the addresses that are valid on the network of the address `source` (RFC
         6762, section 6.2), or all addresses if that network is unknown."""
         found = [host for link in self.links if link.includes(source) for host in link.hosts]
         return tuple(dict.fromkeys(found)) or self.hosts
 
     def is_on_link(self, source: str) -> bool:
-        """Return whether the IPv4 address `source` is on one of this machine's networks."""
+        """Return whether the address `source` is on one of this machine's networks."""
         address = ip_address(source)
         if address.is_loopback or address.is_link_local or source in self.hosts:
             return True

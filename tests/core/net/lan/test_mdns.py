@@ -49,7 +49,7 @@ async def test_what_another_program_here_says_takes_no_name() -> None:
         speaker = multicast_socket(GROUP, port)
         speaker.join([place])
         for _ in range(20):
-            speaker.send(said)
+            speaker.send_each(lambda _: said)
             await asyncio.sleep(0.1)
         speaker.socket.close()
         names.append(one.host)
@@ -72,7 +72,7 @@ async def test_a_new_address_of_the_machine_takes_no_name() -> None:
     speaker.join(["127.0.0.3"])
     claim = address_record(("garage", "local"), "127.0.0.3", 120)
     for _ in range(20):
-        speaker.send(encode(DnsMessage(answers=(claim,), is_response=True)))
+        speaker.send_each(lambda _: encode(DnsMessage(answers=(claim,), is_response=True)))
         await asyncio.sleep(0.1)
     speaker.socket.close()
     assert one.host == "garage.local"
