@@ -84,7 +84,8 @@ REQUIREMENTS: Final = {
     ),
     "browser": Requirements(
         {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}
-        | {"gcc": "gcc", "rclone": "rclone"},
+        | {"gcc": "gcc", "rclone": "rclone", "nginx": "nginx", "curl": "curl"}
+        | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go"},
         libraries=("libc6-dev",),
         node_modules=True,
     ),

@@ -274,10 +274,12 @@ SELECTION: Final = (
     "tests/e2e/test_attacks.py",
     "tests/e2e/test_console.py::test_a_bucket_from_its_making_to_its_end",
     "tests/e2e/test_files.py::test_a_folder_comes_in_and_out",
+    "tests/e2e/test_home_networks.py::test_every_prefix_of_the_box_is_at_home_and_no_other",
     "tests/e2e/test_long_lists.py::test_problems_do_not_wait_for_the_statistics",
     "tests/e2e/test_member.py",
     "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",
+    "tests/e2e/test_vpn.py::test_a_peer_sets_the_first_password_and_logs_in_through_the_front",
     "tests/packaging/test_javascript.py",
     # power-cuts
     "tests/durability/test_doctor.py::test_a_damaged_node_serves_what_is_left",

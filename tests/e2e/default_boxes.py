@@ -180,3 +180,13 @@ def download(page: Page, name: str) -> bytes:
         page.get_by_role("dialog").get_by_role("link", name=t("download")).click()
     page.keyboard.press("Escape")
     return Path(started.value.path()).read_bytes()
+
+
+def open_first_files(page: Page, box: Box) -> None:
+    """Take the wizard's default path, and open the folder that it has made."""
+    claim(page, box, NAME)
+    see_title(page, "storage.title")
+    press(page, "setup.next")
+    press(page, "bucket.make")
+    press(page, "setup.next_files")
+    page.get_by_test_id("files").wait_for(state="attached")

@@ -145,7 +145,7 @@ def use_a_proxy_instead(page, box):
     expect(page.get_by_role("heading", name="1. Check your domain")).to_be_visible()
     assert box.admin("GetPublicAddresses")["s3Url"] is None
     press(page, "Set the address")
-    page.get_by_role("textbox", name="Public S3 address").fill("S3.Example.org:443/")
+    page.get_by_role("textbox", name="S3 address away from home").fill("S3.Example.org:443/")
     press(page, "Save")
     expect(page.get_by_text("https://s3.example.org", exact=True)).to_be_visible()
     (info,) = box.admin("GetNodeInfo?node=self")["success"].values()

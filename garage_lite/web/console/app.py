@@ -257,9 +257,10 @@ async def _rejection_response(refusal: OriginRejection, ctx: RequestContext) -> 
     message = ctx.t(f"guard.{refusal.code}")
     if refusal.code == "wrong_host":
         advice = "guard.name_in_file" if ctx.console.machine is None else "guard.name_in_settings"
-        message += f" {await ctx.home_advice()} {ctx.t(advice)}"
+        message += f" {ctx.t('guard.name_of_vpn')} {ctx.t(advice)}"
     elif refusal.code == "wrong_origin":
-        message += f" {ctx.t('guard.proxy')} {await ctx.home_advice()}"
+        message += f" {ctx.t('guard.proxy')}"
+    message = await ctx.with_home_urls(message)
     if ctx.request.path.startswith("/api/"):
         return as_json({"code": refusal.code, "message": message}, refusal.status)
     return web.Response(status=refusal.status, text=message + "\n")

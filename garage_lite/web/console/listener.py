@@ -118,7 +118,7 @@ class ConsoleListeners:
 
     async def _is_outside(self, client: str | None, own: str) -> bool:
         """Return whether a connection comes straight from the internet."""
-        if not client or is_shared_address(client) or HomeNetwork().includes(client, own):
+        if not client or is_shared_address(client):
             return False
         return not (await read_network(self._files)).includes(client, own)
 

@@ -8,7 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from garage_lite.appliance import setup_notice
 from garage_lite.core.disk.fs import interfaces
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.web.console import listener
 from garage_lite.web.console.handlers.endpoints import s3_endpoints
 from garage_lite.web.console.state.network import is_from_home
@@ -56,6 +58,14 @@ def test_the_home_networks_addresses_come_first(kernel):
     kernel[f"{NET}/route"] = ROUTES.replace("eth0 00000000 0101A8C0", "")
     kernel[f"{NET}/ipv6_route"] = ""
     assert interfaces.home_network(None).hosts == network.hosts, "also without a router"
+
+
+async def test_the_setup_notice_begins_with_them(tmp_path):
+    account = SimpleNamespace(setup_code=lambda: "AAAA-AAAA")
+    console, path = SimpleNamespace(files=LocalFiles(), account=account, mdns=None), tmp_path / "n"
+    async with setup_notice.publishing_setup_notice(console, [str(path)], [80]):
+        urls = [word for word in path.read_text().split() if word.startswith("http")]
+    assert urls[:2] == ["http://192.168.1.2/", "http://[2001:db8:0:1::2]/"]
 
 
 def test_an_address_without_a_subnet_is_a_vpns_if_there_is_a_sign_of_one(kernel):

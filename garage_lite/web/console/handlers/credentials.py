@@ -101,7 +101,7 @@ async def require_home(ctx: RequestContext) -> None:
     """Raise AdminError unless the client may use the setup code. A node without a password may be
     exposed to the internet by accident, and scanners find such pages within minutes."""
     if not await is_from_home(ctx.console.files, ctx.request):
-        raise AdminError("AccessDenied", f"{ctx.t('claim.far')} {await ctx.home_advice()}")
+        raise AdminError("AccessDenied", await ctx.with_home_urls(ctx.t("claim.far")))
 
 
 def typed_password(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import asdict
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from aiohttp import web
@@ -22,10 +22,7 @@ from garage_lite.web.console.state.context import AccessLevel, RequestContext, R
 from garage_lite.web.console.state.network import own_address, read_network
 from garage_lite.web.console.state.rights import require_own_key, visible_buckets
 
-
-class Endpoint(NamedTuple):
-    url: str
-    reach: Reach
+Endpoint = tuple[str, Reach]
 
 
 async def s3_endpoints(ctx: RequestContext) -> list[Endpoint]:
@@ -52,7 +49,7 @@ async def s3_endpoints(ctx: RequestContext) -> list[Endpoint]:
         vpn_hosts = [host for host in network.vpn_hosts if ":" not in host or facts.s3_host == "::"]
         if is_open and vpn_hosts and not facts.s3_secure:  # A certificate names no such address.
             found.setdefault(Reach.VPN, url_of(vpn_hosts[0], port))
-    return [Endpoint(url, reach) for reach, url in found.items()]
+    return [(url, reach) for reach, url in found.items()]
 
 
 def _request_reach(ctx: RequestContext, network: HomeNetwork) -> Reach:
@@ -121,7 +118,7 @@ async def show_applications(ctx: RequestContext) -> web.StreamResponse:
     access = bucket_access(ctx, url, key, query.get("path", ""))
     lines = (f"{t(f'connect.{name}')}: {value}" for name, value in access.facts.items())
     found = [asdict(each) | {"hints": each.hints(t)} for each in snippets(access)]
-    return as_json({"summary": "\n".join(lines), "snippets": found, "reach": reach})
+    return as_json({"summary": "\n".join(lines), "snippets": found, "url": url, "reach": reach})
 
 
 ROUTES: Final = (

@@ -280,10 +280,10 @@ class RequestContext:
         """Return a message of the server, such as an error, in the user's language."""
         return translate_message(self.language, english)
 
-    async def home_advice(self) -> str:
-        """Return a sentence with the addresses at which the console works, if it has a TCP port."""
+    async def with_home_urls(self, refusal: str) -> str:
+        """Add the addresses at which the console works to a refusal."""
         urls = await asyncio.to_thread(self.console.home_urls)
-        return self.t("guard.use", urls=", ".join(urls)) if urls else ""
+        return f"{refusal} {self.t('guard.use', urls=', '.join(urls))}" if urls else refusal
 
     def stream(self, status: int = 200) -> web.StreamResponse:
         """Return a response whose body is written after `await response.prepare(ctx.request)`."""

@@ -137,8 +137,9 @@ def _facts(ctx: RequestContext, access: BucketAccess, reach: Reach) -> str:
         f"<code data-copy{' data-hide' if name == 'secret' else ''}>{escape(value)}</code></dd>"
         for name, value in access.facts.items()
     )
-    hint = f"{ctx.t(f'key.reach_{reach}')} {ctx.t('connect.again')}"
-    return f'<dl class="facts">{items}</dl><p class="hint">{escape(hint)}</p>'
+    hint = escape(f"{ctx.t(f'key.reach_{reach}')} {ctx.t('connect.again')}")
+    where = f"<code>{escape(access.endpoint)}</code>"
+    return f'<dl class="facts">{items}</dl><p class="hint">{where} {hint}</p>'
 
 
 def _deletion_hint(ctx: RequestContext) -> str:

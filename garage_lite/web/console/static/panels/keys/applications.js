@@ -28,8 +28,8 @@ export function Applications({ accessKey }) {
 
 function Snippets({ id, path }) {
   const result = useQuery(() => request("/api/endpoints/applications", { query: { key: id, path } }), [id, path]);
-  return html`<${QueryResult} result=${result}>${({ summary, snippets, reach }) => html`<div class="stack">
-    <p class="hint">${t(`key.reach_${reach}`)}</p>
+  return html`<${QueryResult} result=${result}>${({ summary, snippets, url, reach }) => html`<div class="stack">
+    <p class="hint"><code>${url}</code> ${t(`key.reach_${reach}`)}</p>
     <${Section} title=${t("applications.qr")}><div class="qr-frame"><${Qr} text=${summary} /></div><p class="hint">${t("applications.qr_hint")}</p><//>
     ${snippets.map(({ title, text, hints, page }) => html`<${Section} key=${title} title=${title}>
       <pre tabindex="0">${text}</pre>${hints.map((hint) => html`<p key=${hint} class="hint">${hint}</p>`)}

@@ -1,5 +1,5 @@
 // The screen "Domain and HTTPS", and the card in the settings that leads to it.
-import { change, read, useQuery } from "../../../api.js";
+import { change, read, request, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
 import { Field, FormDialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
@@ -41,19 +41,23 @@ export function DomainScreen() {
       <p><a href="/manual/https" target="_blank">${t("connect.more")}</a></p></div>`;
 }
 
-/** The public S3 address of a reverse proxy or tunnel that the owner runs. */
-function OwnProxy({ addresses: { proxyUrl, configuredUrl }, reload }) {
+/** The S3 address of the owner's VPN, reverse proxy or tunnel. */
+function OwnProxy({ addresses: { proxyUrl, proxyIsVpn, configuredUrl }, reload }) {
   const [open, setOpen] = useState(false);
-  const submit = async ({ url }) => {
-    await change("SetPublicEndpoint", { url });
+  const { data } = useQuery(() => request("/api/endpoints"), [proxyUrl]);
+  const found = !proxyUrl && data && [data, ...data.others].find(({ reach }) => reach === "vpn")?.url;
+  const submit = async ({ url, vpn }) => {
+    await change("SetPublicEndpoint", { url, vpn: Boolean(vpn) });
     await reload();
     toast(t("saved"));
   };
   return html`<section class="card stack"><div><h2>${t("domain.proxy")}</h2><p class="hint">${t("domain.proxy_hint")}</p></div>
     ${configuredUrl && html`<${Notice}>${t("domain.proxy_configured", { url: configuredUrl })}<//>`}
+    ${found && html`<${Notice}>${t("domain.proxy_found", { url: found })}<//>`}
     ${proxyUrl && html`<${Copyable} text=${proxyUrl} label=${t("domain.proxy_url")} />`}
     <div><button class="button" onClick=${() => setOpen(true)}>${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")}</button></div>
     ${open && html`<${FormDialog} title=${t("domain.proxy")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
       <${Field} label=${t("domain.proxy_url")} hint=${t("domain.proxy_url_hint")} name="url" inputmode="url" autofocus autocapitalize="none"
-        autocomplete="off" spellcheck=${false} placeholder="https://s3.example.org" defaultValue=${proxyUrl ?? ""} /><//>`}</section>`;
+        autocomplete="off" spellcheck=${false} placeholder="https://s3.example.org" defaultValue=${proxyUrl || found || ""} />
+      <label class="check"><input type="checkbox" name="vpn" defaultChecked=${proxyIsVpn || found} /><span>${t("domain.proxy_vpn")}</span></label><//>`}</section>`;
 }
