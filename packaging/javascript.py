@@ -5,7 +5,8 @@
     python3 packaging/javascript.py --fix    first rewrite what the tools can correct
 
 The tools, their lock file and their settings are in tests/javascript/. They only read the source:
-the files are served as they are written. This module imports only the standard library.
+the files are served as they are written, without their comments.
+This module imports only the standard library.
 """
 
 from __future__ import annotations

@@ -117,6 +117,7 @@ def see_title(page: Page, key: str) -> None:
 
 
 def open_panel(page: Page, name: str) -> None:
+    name = "advanced" if name == "nodes" else name  # which a single box has too
     page.get_by_role("navigation").get_by_role("link", name=t(f"shell.{name}")).first.click()
     see_title(page, f"shell.{name}")
 
@@ -134,24 +135,21 @@ def log_in(page: Page, url: str) -> None:
     page.goto(f"{url}/login")
     page.locator("input[name=password]").fill(PASSWORD)
     page.keyboard.press("Enter")
-    see_title(page, "shell.overview")
+    open_panel(page, "overview")
 
 
 def start_cluster(page: Page, box: Box) -> None:
     """Go through the wizard up to its page with the first bucket's access key."""
     claim(page, box, NAME)
-    for step in ("storage", "cluster"):
-        see_title(page, f"{step}.title")
-        press(page, "setup.next")
-    see_title(page, "place.title")
-    type_into(page, "place.zone", "Home")
-    press(page, "place.start")
+    see_title(page, "storage.title")
+    press(page, "setup.next")
     see_title(page, "bucket.title")
     press(page, "bucket.make")
 
 
 def set_up(page: Page, box: Box) -> None:
     start_cluster(page, box)
+    page.get_by_text(t("setup.next_application")).click()
     press(page, "connect.test")
     expect(page.get_by_text(t("connect.works"))).to_be_visible()
     press(page, "connect.finish")
@@ -162,8 +160,10 @@ def set_up(page: Page, box: Box) -> None:
 def open_bucket(page: Page, tab: str) -> None:
     open_panel(page, "buckets")
     page.get_by_role("rowheader").get_by_role("link", name="files").click()
-    tabs = page.get_by_role("navigation", name="files", exact=True)
-    tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
+    if tab != "files":
+        page.get_by_role("link", name=t("bucket.open_settings")).click()
+        tabs = page.get_by_role("navigation", name="files", exact=True)
+        tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
 
 
 def upload_in_browser(page: Page, name: str) -> None:

@@ -45,7 +45,7 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             page.goto(f"{box.url}/#/settings/system")
             card = page.locator("section", has_text="Automatic updates")
             expect(card).to_contain_text("only when you confirm it")
-            page.goto(f"{box.url}/#/")
+            page.goto(f"{box.url}/#/overview")
             expect(page.get_by_role("heading", name="Overview")).to_be_visible()
             expect(page.locator(".notice", has_text=f"{NEW} is available")).to_be_visible()
             look(page, "updates-overview")

@@ -255,7 +255,7 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         log_in(page, box, NEW_PASSWORD)
         expect(page.get_by_role("alert")).to_be_visible()
         log_in(page, box, PASSWORD)
-        expect(page.get_by_role("heading", name="Overview")).to_be_visible()
+        expect(page.get_by_role("link", name="Overview")).to_be_visible()
     assert download(box, old.key) == CONTENT
 
 
@@ -316,7 +316,7 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         box.start()  # The data is whole, so this start finishes the restore.
         wait_for_node(box)
         log_in(page, box, NEW_PASSWORD)
-        expect(page.get_by_role("heading", name="Overview")).to_be_visible()
+        expect(page.get_by_role("link", name="Overview")).to_be_visible()
     assert download(box, old.key) == CONTENT
 
 

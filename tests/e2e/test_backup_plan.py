@@ -48,7 +48,7 @@ def test_a_bucket_is_left_out_and_two_folders_take_turns(page, node, tmp_path):
     expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
     page.get_by_role("link", name="Restore files").click()
     expect(page.get_by_text("this backup has none of its files")).to_be_visible(**SLOW)
-    page.goto(f"{node.url}/#/")
+    page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("none of this node’s backups: films")).to_be_visible(**SLOW)
     look(page, "plan-overview")
 
@@ -73,7 +73,7 @@ def test_folders_with_the_same_name_have_different_titles(page, node, tmp_path):
     for folder in folders:
         folder.parent.mkdir(exist_ok=True)
         node.asked("SetBackupSchedule", {"destination": str(folder), "add": True, "force": True})
-    page.goto(f"{node.url}/#/")
+    page.goto(f"{node.url}/#/overview")
     for name in (*folders[:2], "other"):
         expect(page.get_by_role("heading", name=f"Folder {name}", exact=True)).to_be_visible(**SLOW)
     look(page, "plan-same-names")

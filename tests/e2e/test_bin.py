@@ -179,7 +179,7 @@ def test_a_member_searches_everything_and_restores_without_quota(page, node, cli
     page.locator("[name=name]").fill("ann")
     page.locator("[name=password]").fill(PASSWORD)
     page.keyboard.press("Enter")
-    page.get_by_label("Search all buckets").fill("ete")
+    page.get_by_label("Search all files").fill("ete")
     expect(page.locator(".found a")).to_have_text(["Été", keys[0], keys[3]])
     look(page, "search-all")
     page.get_by_role("link", name=keys[3]).click()

@@ -26,6 +26,12 @@ def client(node: ConsoleNode) -> Client:
 
 
 def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: ConsoleNode) -> None:
+    def with_second_node(route):
+        status = Client(node).ask("GET", "/v2/GetClusterStatus", details="true")
+        status["nodes"].append(status["nodes"][0] | {"id": "ab" * 32})
+        route.fulfill(json=status)
+
+    page.route("**/v2/GetClusterStatus*", with_second_node)  # A single box needs no kit.
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("Create a recovery kit")).to_be_visible()
     page.get_by_role("link", name="Recovery kit").click()
@@ -177,7 +183,7 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
     expect(
         page.get_by_role("heading", name="The metadata disk of old-pi has failed.")
     ).to_be_visible()
-    expect(page.get_by_text("Everything is working")).to_have_count(0)
+    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)
     page.get_by_text("What else you can do", exact=True).click()
     check_accessible(page)
     picture(page, "advice")
@@ -191,13 +197,13 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
 
 def test_a_node_that_hangs_is_no_longer_said_to_work(page, node):
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Everything is working")).to_be_visible(timeout=30_000)
+    expect(page.get_by_text("Your files need a second copy")).to_be_visible(timeout=30_000)
     held = []
     page.route("**/v2/ListClusterTroubles*", lambda route: held.append(route))
     expect(page.get_by_text("Status unknown")).to_be_visible(timeout=40_000)
-    expect(page.get_by_text("Everything is working")).to_have_count(0)
+    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)
     page.unroute_all()
-    expect(page.get_by_text("Everything is working")).to_be_visible(timeout=30_000)
+    expect(page.get_by_text("Your files need a second copy")).to_be_visible(timeout=30_000)
 
 
 def test_nodes_that_are_off_are_shown_even_without_a_quorum(
@@ -260,7 +266,7 @@ def test_it_says_how_long_data_will_be_on_the_move(
     # The blocks of a first copy follow for weeks after the layout change has ended.
     here["resyncSecsLeft"], moves["updateTrackers"] = 19 * 86400, None
     end = datetime.now() + timedelta(days=19)
-    page.goto(f"{node.url}/#/")
+    page.goto(f"{node.url}/#/overview")
     until = f"Online, syncing until about {end.day} {end:%b}"
     expect(page.get_by_text(until)).to_be_visible()
     page.goto(f"{node.url}/#/nodes")
@@ -291,7 +297,7 @@ def test_no_copies_are_promised_that_are_still_being_made(
     found["notices"] = [{"kind": "copying", "names": ["attic"]}]
     found["durability"] |= {"survival": "reads_and_writes", "copies": 3, "places": 3}
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=found))
-    page.goto(f"{node.url}/#/")
+    page.goto(f"{node.url}/#/overview")
     said = page.get_by_role("status").filter(has_text="Running, and still copying data")
     expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
     expect(said).to_contain_text("You have this protection once all nodes are online")

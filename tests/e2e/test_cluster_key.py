@@ -29,12 +29,13 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             s3.put_object(Bucket="first", Key="a", Body=b"secret", ServerSideEncryption="AES256")
             assert list(tmp_path.rglob("cluster_keys*")) == [key_file]
             log_in(page, box, PASSWORD)
+            page.get_by_role("link", name="Show", exact=True).click(**SLOW)
             expect(page.get_by_role("heading", name="exists only on home")).to_be_visible(**SLOW)
             page.goto(f"{box.url}/#/settings/security")
             press(page, "Rotate the key")
             press(page, "Create a new key")
             expect(page.get_by_text("not in any kit or backup")).to_have_count(2, **SLOW)
-            page.get_by_role("link", name="Backups", exact=True).click()
+            page.goto(f"{box.url}/#/advanced/kit")
             press(page, "Download recovery kit")
             page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
             with page.expect_download() as download:

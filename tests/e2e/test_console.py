@@ -60,10 +60,10 @@ def staged(client: Client, bucket: str) -> None:
 ROUTES = [
     "overview", "buckets", "buckets/{bucket}/files", "buckets/{bucket}/access",
     "buckets/{bucket}/website", "buckets/{bucket}/settings", "keys", "keys/{key}", "nodes",
-    "settings", "buckets/transfer",
+    "settings", "buckets/transfer", "buckets/links", "advanced", "advanced/tokens", "advanced/kit",
     *(f"settings/{name}" for name in ("disks", "network", "alerts", "security", "system")),
     *(f"buckets/{{bucket}}/settings?page={name}"
-      for name in ("protection", "recovery", "applications")),
+      for name in ("protection", "recovery", "applications", "advanced")),
 ]  # fmt: skip
 
 
@@ -120,6 +120,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("dialog", name="The key “my-site” is ready")).to_be_visible()
     page.get_by_role("button", name="Done").click()
+    page.get_by_role("link", name="Bucket settings").click()
     tabs = page.get_by_role("navigation", name="my-site")
     tabs.get_by_role("link", name="Access").click()
     owner = page.get_by_role("checkbox", name="Owner: my-site")
@@ -163,7 +164,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="Delete this bucket").click()
     page.get_by_label("to confirm").fill("my-site")
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
-    expect(page.get_by_role("heading", name="Buckets")).to_be_visible()
+    expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()
     expect(page.get_by_role("link", name="my-site")).to_have_count(0)
 
 
@@ -185,6 +186,8 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     assert key["expiration"] is not None
     page.get_by_role("button", name="Delete this key").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    page.goto(f"{node.url}/#/advanced/tokens")
     page.get_by_role("button", name="New token").click()
     page.get_by_label("Name").fill("grafana")
     page.get_by_role("dialog").locator("input[type=password]").fill(PASSWORD)
@@ -204,7 +207,7 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
     skip.focus()
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
-    page.get_by_role("navigation", name="Main").get_by_role("link", name="Buckets").focus()
+    page.get_by_role("navigation", name="Main").get_by_role("link", name="Files").focus()
     page.keyboard.press("Enter")
     button = page.get_by_role("button", name="New bucket")
     expect(button).to_be_visible()

@@ -101,7 +101,7 @@ def test_a_disk_that_is_gone_is_removed_and_its_files_are_named(
         Path(machine.disks["sda"].mounted, "garage-lite").rename(tmp_path / "unplugged")
         box.start_with_node()
         until(lambda: b"replace_disk" in client.call("GET", "/v2/ListClusterTroubles").body, 60)
-        page.goto(box.url)
+        page.goto(f"{box.url}/#/overview")
         page.get_by_text("What else you can do").first.click()
         page.get_by_role("link", name="Show the disks").click()
         missing = page.get_by_role("listitem").filter(has_text="Missing")

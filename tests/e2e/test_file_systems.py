@@ -15,7 +15,7 @@ def test_the_overview_warns(page: Page, node: ConsoleNode) -> None:
         route.fulfill(json=node.asked("ListClusterTroubles") | {"fileSystemWarnings": [warning]})
 
     page.route("**/v2/ListClusterTroubles*", with_warning)
-    page.goto(node.url)
+    page.goto(f"{node.url}/#/overview")
     notice = page.get_by_role("status").filter(has_text="attic")
     expect(notice).to_contain_text("The file system of /usb/meta, /usb/data is exFAT")
     expect(notice.get_by_role("link")).to_have_attribute("href", "/manual/durability#file-systems")

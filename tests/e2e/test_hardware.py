@@ -49,7 +49,7 @@ def test_low_voltage_is_dismissed_until_the_power_is_lost(browser: Browser, tmp_
         until(node.is_low, 90, pause=0.5)
         with opened(browser) as (page, _):
             page.context.add_cookies([{"name": "gl_s", "value": node.claim(), "url": node.url}])
-            page.goto(node.url)
+            page.goto(f"{node.url}/#/overview")
             problem = page.get_by_role("article").filter(has_text="supply voltage")
             problem.get_by_text("What else you can do").click()
             problem.get_by_role("button", name="Dismiss the warning").click()

@@ -19,6 +19,7 @@ def test_a_conflict_is_shown_and_resolved(page, node):
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("Address taken")).to_have_count(1)
     page.get_by_role("link", name=host).click()
+    page.get_by_role("link", name="Bucket settings").click()
     page.get_by_role("link", name="Website", exact=True).click()
     expect(page.get_by_text("that address belongs to the bucket blog")).to_be_visible()
     expect(page.get_by_role("link", name=f"http://{host}")).to_have_count(0)

@@ -40,10 +40,10 @@ def test_logging_in_again_returns_to_the_same_page(browser: Browser, node: Conso
         page.goto(f"{node.url}/#/keys")  # This page does not poll, so only the click gets a 401.
         page.wait_for_load_state("networkidle")
         page.context.clear_cookies()  # as when another tab logs out
-        page.get_by_role("link", name="Buckets", exact=True).click()
+        page.get_by_role("link", name="Files", exact=True).click()
         page.get_by_label("Password").fill("wrong password")
         page.get_by_role("button", name="Log in").click()
         expect(page.get_by_role("alert")).to_have_text("Incorrect password.")
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
-        expect(page.get_by_role("heading", name="Buckets", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()

@@ -128,6 +128,7 @@ def join(host, guest):
     page = guest.page
     claim(page, guest.box, NAME)
     see_title(page, "storage.title")
+    page.get_by_label(t("storage.more")).check()
     press(page, "setup.next")
     page.get_by_role("radio", name=t("cluster.join")).check()
     type_into(page, "cluster.string", invitation)

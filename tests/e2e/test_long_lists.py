@@ -73,9 +73,9 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))
     page.route(STATISTICS, lambda route: held.append(route))
     page.route("**/v2/ListClusterEvents*", lambda route: None)
-    page.goto(node.url)
+    page.goto(f"{node.url}/#/overview")
     expect(page.locator(".health h3")).to_contain_text("/mnt/old")
-    expect(page.get_by_role("link", name="Manage nodes")).to_be_visible()
+    expect(page.get_by_role("link", name="Backups", exact=True)).to_be_visible()
     picture(page, "overview-waiting")
 
     current["troubles"][0]["detail"]["path"] = "/mnt/new"
@@ -125,7 +125,7 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     for name in [*map(str, range(200)), "will.pdf"]:
         client.call("PUT", f"/api/objects/{large}/content", b"x", key=name)
     page.set_viewport_size(NARROW)
-    page.goto(node.url)
+    page.goto(f"{node.url}/#/overview")
     expect(page.locator(".card", has_text="in 1,001 buckets")).to_contain_text("202 files")
     page.goto("about:blank")
     sent = requests_of(page)
@@ -138,11 +138,11 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     expect(page.locator("tbody a")).to_have_count(COUNT)
     expect(page.locator("tbody a").last).to_have_text("bucket-1000")
 
-    page.get_by_label("Search all buckets").fill("will")
+    page.get_by_label("Search all files").fill("will")
     expect(page.locator(".found a")).to_have_count(2)
     expect(page.locator(".spinner")).to_have_count(0)
     assert sum("/sorted" in url for url in sent) == 1, "only the large bucket has its own request"
-    page.get_by_label("Search all buckets").fill(last.bucket)
+    page.get_by_label("Search all files").fill(last.bucket)
     expect(page.get_by_text("No matching files")).to_be_visible()
     page.get_by_role("link", name=last.bucket).click()
     expect(page.locator("h1")).to_have_text(last.bucket)

@@ -110,7 +110,7 @@ def store_and_share(page):
 
 
 def make_a_key(page):
-    go_to(page, "Access")
+    go_to(page, "Devices")
     press(page, "New access key")
     dialog = page.get_by_role("dialog")
     type_into(dialog, "Name", "Anna's phone")
@@ -159,7 +159,7 @@ def open_the_invitation(page):
 
 
 def delete_the_file(page):
-    go_to(page, "Buckets")
+    go_to(page, "Files")
     follow(page, "family")
     page.get_by_label(f"Select {LOST}").check()
     press(page, "Delete")

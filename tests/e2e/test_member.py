@@ -53,10 +53,8 @@ def invite(page, node):
 
 
 def use_files(page):
-    expect(page.get_by_role("rowheader")).to_have_count(1)
+    expect(page.locator(".path")).to_have_text("family / zoé")
     expect(page.get_by_role("link", name="Nodes")).to_have_count(0)
-    look(page, "buckets")
-    page.get_by_role("link", name="family").click()
     file = {"name": "index.html", "mimeType": "text/html", "buffer": b"hello"}
     page.get_by_test_id("files").set_input_files(file)
     expect(page.get_by_role("row").filter(has_text="index.html")).to_be_visible()
@@ -65,10 +63,11 @@ def use_files(page):
     expect(page.get_by_role("row").filter(has_text="zoé")).to_be_visible()
     expect(page.get_by_text("parents")).to_have_count(0)
     expect(page.get_by_test_id("files")).to_have_count(0)
-    visit(page, "Buckets")
+    visit(page, "Files")
     press(page, "New bucket")
     page.get_by_label("Name").fill("My Site")
     press(page, "Create")
+    page.get_by_role("link", name="Bucket settings").click()
     page.get_by_role("link", name="Website").click()
     page.get_by_role("checkbox").check()
     press(page, "Save")
@@ -76,7 +75,7 @@ def use_files(page):
     look(page, "website")
     page.get_by_role("navigation", name="my-site").get_by_role("link", name="Settings").click()
     expect(page.get_by_role("button", name="Delete this bucket")).to_be_visible()
-    visit(page, "Access")
+    visit(page, "Devices")
     press(page, "New access key")
     page.get_by_label("Name").fill("phone")
     page.get_by_label("Bucket", exact=True).select_option(label="family")

@@ -56,7 +56,7 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
         watched.check()
         watched.errors, watched.tolerated, writes = [], [], []
         page.on("request", lambda sent: sent.method == "PUT" and writes.append(sent.url))
-        page.get_by_role("link", name="Buckets").click()
+        page.get_by_role("link", name="Files", exact=True).click()
         expect(page.get_by_role("link", name="family")).to_be_visible()
         expect(page.get_by_role("button", name="bucket")).to_have_count(0)
         page.get_by_role("link", name="family").click()

@@ -341,7 +341,7 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
         album.open(page, "list")
         if device is PHONE:
             page.get_by_role("button", name="More options", exact=True).click()
-        page.get_by_role("button", name="Share folder").click()
+        page.get_by_role("button", name="Share", exact=True).click()
         page.get_by_role("button", name="Create link").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("3 thumbnails made")
@@ -355,7 +355,7 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
 
 
 def share_folder(page):
-    page.get_by_role("button", name="Share folder").click()
+    page.get_by_role("button", name="Share", exact=True).click()
     page.get_by_role("button", name="Create link").click()
     expect(page.locator("dialog code")).to_be_visible()
 

@@ -99,4 +99,4 @@ def test_versions_and_lost_blocks(page, node):
     node.start()
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("is missing data blocks").first).to_be_visible()
-    expect(page.get_by_text("Everything is working")).to_have_count(0)
+    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)

@@ -162,13 +162,13 @@ def test_a_visitor_sends_files_and_another_downloads_the_folder(
     if width < 400:
         page.get_by_role("button", name="More options", exact=True).click()
     dialog = page.get_by_role("dialog")
-    page.get_by_role("button", name="Share folder").click()
-    dialog.get_by_label("Send files").check()
+    page.get_by_role("button", name="Share", exact=True).click()
+    dialog.get_by_role("button", name="Collect files").click()
     dialog.get_by_label("Total size limit").fill("0,002")
     check_accessible(page)
     look(page, "dialog")
     upload_url = create(node, dialog)
-    page.get_by_role("button", name="Share folder").click()
+    page.get_by_role("button", name="Share", exact=True).click()
     folder_url = create(node, dialog)
 
     photo = tmp_path / "a+b é.jpg"

@@ -69,7 +69,7 @@ def test_the_owner_sees_the_dates_the_restart_and_the_problems(browser, tmp_path
             shown = box.cli("auto-update", "status")
             assert all(text in shown for text in ("2026-09-21", "needs a restart", "ended on"))
             page.context.add_cookies([{"name": "gl_lang", "value": "fr", "url": box.url}])
-            page.goto(f"{box.url}/#/")
+            page.goto(f"{box.url}/#/overview")
             page.reload()
             for text in ("ont pris fin", "n’ont pas pu être téléchargées", f"noyau {NEW}"):
                 expect(page.locator(".health")).to_contain_text(text)

@@ -24,7 +24,6 @@ from tests.e2e.default_boxes import (
     open_bucket,
     open_panel,
     press,
-    see_title,
     set_up,
     t,
     type_into,
@@ -118,7 +117,7 @@ def remove_lost_node(page: Page, name: str, copies: int) -> None:
     expect(banner).to_contain_text(t("gone.done", n=1, names=name))
     expect(page.get_by_text(t("gone.add_text"))).to_have_count(int(copies < 3), timeout=SLOW_MS)
     look(page, f"{name}-removed")
-    see_health(page, "health.good")
+    see_health(page, "health.good" if copies > 1 else "health.one_copy")
     open_panel(page, "nodes")
     expect(card(page, "garage")).to_be_visible()
     expect(page.locator(".node-cards")).not_to_contain_text(t("nodes.off"))
@@ -209,7 +208,7 @@ def test_set_up_pair_lose_replace_and_restore(network, boxes, tmp_path):
 
         # With the replacement, the cluster again survives the loss of a box.
         claim(page, spare, SPARE_NAME)
-        see_title(page, "shell.overview")
+        open_panel(page, "overview")
         first.destroy()
         restore(page, "before.bin")
         assert download(page, "before.bin") == download(page, "meanwhile.bin") == CONTENT

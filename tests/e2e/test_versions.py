@@ -57,7 +57,7 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
         s3.delete_object(Bucket="papers", Key=NAME)
 
     page.goto(f"{url}/files")
-    expect(page.get_by_role("heading", name="No current files")).to_be_visible()
+    expect(page.get_by_role("heading", name="No files")).to_be_visible()
     page.get_by_role("link", name="Deleted files").click()
     expect(page.get_by_text(NAME)).to_be_visible()
     look(page, "deleted-files")

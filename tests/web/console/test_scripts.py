@@ -6,6 +6,8 @@ only when a user opens the affected panel.
 
 from __future__ import annotations
 
+import gzip
+import json
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
@@ -15,7 +17,7 @@ from pathlib import Path
 import pytest
 
 import garage_lite
-from garage_lite.web.console.state.static_files import DEFERRED_TEXTS
+from garage_lite.web.console.state.static_files import static_files
 
 STATIC = Path(garage_lite.__file__).parent / "web" / "console" / "static"
 
@@ -94,17 +96,21 @@ def test_imports_resolve_and_have_no_cycle(modules: dict[str, str]) -> None:
     assert problems(modules) == []
 
 
-def test_the_overview_and_the_wizard_use_no_deferred_text(modules: dict[str, str]) -> None:
-    waiting = ["panels/overview.js", *(name for name in modules if "loadTexts(" in modules[name])]
+def test_the_files_and_the_wizard_use_no_deferred_text(modules: dict[str, str]) -> None:
+    waiting = ["panels/buckets.js", "panels/bucket/bucket.js", "panels/bucket/files.js"]
+    waiting += ["panels/bucket/browser/grid.js", "parts/upload-list.js"]
+    waiting += (name for name in modules if "loadTexts(" in modules[name])
     loaded = set()
     while waiting:
         if (module := waiting.pop()) not in loaded:
             loaded.add(module)
             for _, path in STATIC_IMPORT.findall(modules[module]):
                 waiting.append(posixpath.normpath(posixpath.join(posixpath.dirname(module), path)))
-    keys = {key for name in loaded for key in re.findall(r'["`](\w+\.[\w$])', modules[name])}
+    keys = {key for name in loaded for key in re.findall(r'["`](\w+\.[\w.]*)', modules[name])}
     assert len(keys) > 50
-    assert [key for key in keys if key.startswith(DEFERRED_TEXTS)] == []
+    deferred = json.loads(gzip.decompress(static_files()["texts/en-panels.json"].compressed))
+    assert "health.good" in deferred
+    assert [key for key in deferred if key.startswith(tuple(keys))] == []
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,7 @@ from garage_lite.web.console.state.context import (
     Route,
     as_json,
 )
+from garage_lite.web.console.state.rights import start_folder
 
 
 async def show_session(ctx: RequestContext) -> web.StreamResponse:
@@ -67,6 +68,7 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             "account": ctx.account and await account_json(ctx.node.admin, ctx.account),
             "hasJobs": ctx.own_copy is None and await _has_jobs(ctx),
             "inCluster": node is not None and not node.admin.layout.single_node,
+            "start": None if node is None else await start_folder(ctx),
             "language": ctx.language,
             "version": __version__,
             "hostname": None if node is None else node.admin.facts.hostname,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
@@ -24,6 +25,23 @@ async def visible_buckets(ctx: RequestContext) -> list[Bucket]:
     """Return the buckets in which something was given to the user, sorted by id."""
     buckets = yielding(ctx.node.s3.catalog.buckets(), 20)
     return [bucket async for bucket in buckets if rights_of(ctx, bucket).sees_bucket]
+
+
+async def start_folder(ctx: RequestContext) -> dict[str, str] | None:
+    """Return the bucket and folder in which the console opens, or None for the list of buckets.
+
+    That is a member's private space, or else the user's only bucket. An administrator can open the
+    members' own buckets, but they do not count.
+    """
+    buckets = await visible_buckets(ctx)
+    if not ctx.is_member:
+        buckets = [each for each in buckets if not each.documents.get(CREATOR)]
+    elif own := [each for each in buckets if each.documents.get(CREATOR) == ctx.account_id]:
+        buckets = [min(own, key=lambda each: each.created_ms)]
+    if len(buckets) != 1:
+        return None
+    folders = rights_of(ctx, buckets[0]).folders() if ctx.is_member else []
+    return {"id": buckets[0].id.hex(), "folder": folders[0] if len(folders) == 1 else ""}
 
 
 def require_own_key(ctx: RequestContext, key_id: str) -> None:

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import gzip
 import json
+import posixpath
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -31,101 +33,13 @@ _TYPES: Final = {
     ".webmanifest": "application/manifest+json",
 }
 """The file types that are served. Other files, such as the list of vendored libraries, are not."""
-_PANEL_SECTIONS: Final = """
-    about access alerts audit box bucket buckets cors deleting encryption files guard invite
-    keys lifecycle limit line moving names nearby notify password preview quotas reach reclaim
-    remove role sessions setup sharing staged targets tokens update website
-"""
-_BACKUP_SETTINGS: Final = """
-    allow_same_disk before_adding empty failed folder format guide hint holds_data interval kept
-    last_in now off_hint place private same_disk set_up switch_off verif
-"""
-_SERVER_RENDERED: Final = """
-    action.fewer_copies action.give_up_data action.new_address action.remove_node action.shut_out
-    action.skip_dead action.switch_on alert.layout_stuck.safe alert.node_cut_off.safe
-    alert.node_off.safe offline.long_remedy refusal.last_copy refusal.too_few_nodes
-    claim.far claim.intro claim.no_code claim.password claim.taken claim.way claim.wrong
-    cluster.backup cluster.continue cluster.new cluster.restore cluster.string connect.acls
-    connect.domain connect.intro connect.password done.backup done.continued
-    done.restored done.second place.alone place.intro place.joins place.zone_hint
-    login.forgot login.remember login.reset login.wait login.wrong
-    storage.backup_source storage.broken
-    storage.has_node storage.holds storage.intro storage.no_ storage.occupied storage.permission
-    storage.restoring storage.sd storage.share_hint storage.small
-    cluster.join_hint connect.again connect.works done.kit_why
-"""
-_SYSTEM_PROBLEMS: Final = """
-    action.await_kernel action.flash_new_card action.restart_for_update
-    alert.kernel_ alert.restart_ alert.system_
-"""
-"""The overview loads these when it has such a problem or event to show."""
-DEFERRED_TEXTS: Final = (
-    *_SERVER_RENDERED.split(),
-    *(f"{section}." for section in _PANEL_SECTIONS.split()),
-    *_SYSTEM_PROBLEMS.split(),
-    "applications.",
-    *(f"backup.{start}" for start in _BACKUP_SETTINGS.split()),
-    "bin.",
-    "browser.",
-    "cluster_key.",
-    "ddns.",
-    "destination.",
-    "disk.",
-    "domain.",
-    "emptying.",
-    "error.offline_",
-    "exposure.",
-    "factor.",
-    "finder.",
-    "folders.",
-    "friends.",
-    "generations.",
-    "gone.",
-    "heartbeat.",
-    "job.",
-    "key.",
-    "key_import.",
-    *(f"kit.{name}" for name in ["copies", "hint", "one_copy", "password_why", "phrase_hint"]),
-    "links.",
-    "list.",
-    "lock.",
-    "logged.",
-    "machine.",
-    "map.",
-    "network.",
-    "nodes.leave_hint",
-    "offline.allow",
-    "offline.banner",
-    "pages.",
-    "people.",
-    "permanent.",
-    "photos.",
-    "plan.",
-    "policy.",
-    "presets.",
-    "purge.",
-    "replace.",
-    "rescue.",
-    "restore.",
-    "retrieve.",
-    "rewind.",
-    "rules.",
-    "selection.",
-    "settings.password_",
-    "settings.theme",
-    "sheet.",
-    "site_error.",
-    "status.",
-    "storage.elsewhere",
-    "storage.replaced",
-    "storage.unfinished",
-    "system.",
-    "transfer.",
-    "versions.",
-    "viewer.",
-    "welcome.",
-)
-"""Prefixes of the texts that the first page does not need. They load with the other panels."""
+_COMMENT: Final = re.compile(rb"^ *(?://[^\n]*|/\*.*?\*/)", re.MULTILINE | re.DOTALL)
+"""A comment that starts a line. Elsewhere, `//` may be part of a string."""
+_IMPORT: Final = re.compile(r'(?:\bfrom |(?<!withTexts\()\bimport\()"(\.[^"]+)"')
+"""An import in a script, unless it also loads the remaining texts (static/parts/lazy.js)."""
+_TEXT_KEY: Final = re.compile(r"""["`]([a-z_]+\.[\w.]*)""")
+"""The key of a text, or the fixed start of one. Keys without a dot are common words, which are
+always loaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,18 +54,43 @@ class StaticFile:
 def static_files() -> Mapping[str, StaticFile]:
     """Return all files by name. The first call reads them from disk."""
     contents = {
-        path.relative_to(DIRECTORY).as_posix(): path.read_bytes()
+        path.relative_to(DIRECTORY).as_posix(): _without_comments(path)
         for path in sorted(DIRECTORY.rglob("*"))
         if path.is_file() and path.suffix in _TYPES
     }
+    starts = _first_texts(contents)
     for language in LANGUAGES:
         known = texts(language)
-        deferred = {key: text for key, text in known.items() if key.startswith(DEFERRED_TEXTS)}
-        first = {key: text for key, text in known.items() if key not in deferred}
+        first = {
+            key: text for key, text in known.items() if "." not in key or key.startswith(starts)
+        }
+        deferred = {key: text for key, text in known.items() if key not in first}
         for suffix, part in {"": first, "-panels": deferred}.items():
             text = json.dumps(part, ensure_ascii=False, separators=(",", ":"))
             contents[f"texts/{language}{suffix}.json"] = text.encode()
     return {name: _file(name, content) for name, content in contents.items()}
+
+
+def _without_comments(path: Path) -> bytes:
+    """Comments are a fifth of a compressed script. Line numbers stay, and so do the licences in
+    vendored files."""
+    content = path.read_bytes()
+    if path.suffix not in (".js", ".css") or path.parent.name == "vendor":
+        return content
+    return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), content)
+
+
+def _first_texts(contents: Mapping[str, bytes]) -> tuple[str, ...]:
+    """Return how the keys of the texts begin that a page can use before it loads the others."""
+    waiting = [name for name, content in contents.items() if b"loadTexts(" in content]
+    seen, starts = set[str](), set[str]()
+    while waiting:
+        if (name := waiting.pop()) not in seen:
+            seen.add(name)
+            source, folder = contents[name].decode(), posixpath.dirname(name)
+            starts.update(_TEXT_KEY.findall(source))
+            waiting += (posixpath.normpath(f"{folder or '.'}/{p}") for p in _IMPORT.findall(source))
+    return tuple(starts)
 
 
 def _file(name: str, content: bytes) -> StaticFile:

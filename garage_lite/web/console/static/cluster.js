@@ -64,6 +64,8 @@ export function healthSummary(health, current, nodes) {
   const stalled = kinds.some((kind) => ["no_report", "alarm", "copying_paused", "compaction_stopped"].includes(kind));
   if (troubles.length || zoneWarnings.length || stalled) return summary("warn", "health.troubled", promise);
   if (kinds.some((kind) => kind !== "checking")) return summary("warn", "health.copying", promise);
-  if (kinds.length) return summary("warn", "health.checking");
-  return summary("good", "health.good", `${t("health.good_text")} ${promise}`);
+  const hasOneCopy = durability.copies <= 1;
+  if (kinds.length || (hasOneCopy && health.hasBackup === undefined)) return summary("warn", "health.checking");
+  if (hasOneCopy && !health.hasBackup) return summary("warn", "health.one_copy", t("health.one_copy_text"));
+  return summary("good", "health.good", `${t("health.good_text")} ${hasOneCopy ? t("health.backed_up") : promise}`);
 }

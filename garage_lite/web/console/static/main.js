@@ -1,5 +1,6 @@
 // The console's entry point: loads the translations and the user, then renders the shell.
 import { request } from "./api.js";
+import { parseRoute, to } from "./router.js";
 import { Shell } from "./shell.js";
 import { loadTexts, preferredLanguage } from "./texts.js";
 import { user } from "./user.js";
@@ -16,5 +17,7 @@ try {
   else if (error.status !== 401) setTimeout(() => location.reload(), 5000);
   throw error;
 }
+if (user.start && !parseRoute().parts.length)
+  history.replaceState(null, "", to("buckets", user.start.id, "files", { at: user.start.folder }));
 document.querySelector("noscript")?.remove();
 render(html`<${Shell} />`, document.body);

@@ -1,16 +1,20 @@
 // The panels, keyed by the first segment of their route, in the order of the navigation.
 //
-// A panel module exports `Panel({parts, query})`, sets its title with <Title>, and is loaded on
-// first use.
-import { loadPanelTexts } from "./texts.js";
+// A panel module exports `Panel({parts, query})` and sets its title with <Title>.
+import { lazy, withTexts } from "./parts/lazy.js";
+import { Spinner } from "./parts/status.js";
 
-const withTexts = async (module) => (await Promise.all([module, loadPanelTexts()]))[0];
+const panel = (icon, load, more) => ({ icon, Panel: lazy(load, "Panel", Spinner), ...more });
 
 export const PANELS = {
-  overview: { load: () => import("./panels/overview.js"), icon: "home" },
-  buckets: { load: () => withTexts(import("./panels/buckets.js")), icon: "bucket", members: true },
-  keys: { load: () => withTexts(import("./panels/keys.js")), icon: "key", members: true, needsQuorum: true },
-  accounts: { load: () => withTexts(import("./panels/accounts.js")), icon: "person", needsQuorum: true },
-  nodes: { load: () => withTexts(import("./panels/nodes.js")), icon: "nodes" },
-  settings: { load: () => withTexts(import("./panels/settings.js")), icon: "settings", members: true },
+  buckets: panel("folder", () => import("./panels/buckets.js"), { members: true }),
+  overview: panel("home", () => withTexts(import("./panels/overview.js"))),
+  keys: panel("key", () => withTexts(import("./panels/keys.js")), {
+    members: true,
+    needsQuorum: true,
+  }),
+  accounts: panel("person", () => withTexts(import("./panels/accounts.js")), { needsQuorum: true }),
+  nodes: panel("nodes", () => withTexts(import("./panels/nodes.js"))),
+  settings: panel("settings", () => withTexts(import("./panels/settings.js")), { members: true }),
+  advanced: panel("more", () => withTexts(import("./panels/advanced.js"))),
 };

@@ -1,15 +1,18 @@
 // The application shell: the navigation, and the panel that the route selects.
-import { errorText } from "./api.js";
+import { errorText, read, useQuery } from "./api.js";
 import { PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
-import { Notice, Spinner } from "./parts/status.js";
+import { lazy, withTexts } from "./parts/lazy.js";
+import { Notice } from "./parts/status.js";
 import { Toasts } from "./parts/toasts.js";
 import { to, useRoute } from "./router.js";
-import { loadPanelTexts, t } from "./texts.js";
+import { t } from "./texts.js";
 import { isReadOnly, offlineState, user } from "./user.js";
 import { html, useEffect, useErrorBoundary, useLayoutEffect, useState } from "./view.js";
 
 const LOGO = `${new URL("./icon.svg", import.meta.url).pathname}#logo`;
+const OfflineBanner = lazy(() => withTexts(import("./parts/offline.js")), "OfflineBanner");
+const JobList = lazy(() => withTexts(import("./parts/folder-job.js")), "JobList");
 
 /** Without a quorum, only the box's own administrator has more than the files. */
 function isOffered(name) {
@@ -23,6 +26,9 @@ export function Shell() {
   const { parts, query } = useRoute();
   const names = Object.keys(PANELS).filter(isOffered);
   const [name, ...rest] = names.includes(parts[0]) ? parts : [names[0]];
+  // A single box has its node under Advanced. So has a cluster on a phone, which lacks the room.
+  const listed = names.filter((each) => each !== "nodes" || user.inCluster);
+  const current = listed.includes(name) ? name : "advanced";
   return html`
     <div class="frame">
       <a class="button skip" href="#main" onClick=${skip}>${t("shell.skip")}</a>
@@ -30,36 +36,33 @@ export function Shell() {
         <a class="brand" href=${to(names[0])}>
           <svg viewBox="0 0 32 32" aria-hidden="true"><use href=${LOGO} /></svg>Garage Lite
         </a>
-        <ul>${names.map((each) => html`
-          <li key=${each}><a href=${to(each)} aria-current=${each === name ? "page" : null}>
+        <ul>${listed.map((each) => html`
+          <li key=${each} class="to-${each}"><a href=${to(each)} aria-current=${each === current ? "page" : null}>
             <${Icon} name=${PANELS[each].icon} />${t(`shell.${each}`)}</a></li>`)}
           <li class="log-out"><form method="post" action="/logout"><button title=${t("shell.log_out")}>
             <${Icon} name="leave" /><span>${t("shell.log_out")}</span></button></form></li></ul>
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
-      <main id="main" tabindex="-1">${user.offline && html`<${Offline} />`}
-        <${LazyPanel} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} panel=${PANELS[name]} parts=${rest} query=${query} /></main>
+      <main id="main" tabindex="-1">${user.offline && html`<${OfflineBanner} ...${offlineState()} />`}
+        ${name === "buckets" && names.includes("overview") && !user.offline && html`<${Attention} />`}
+        <${Page} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} Panel=${PANELS[name].Panel} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
     </div>`;
 }
 
-function Offline() {
-  const [{ OfflineBanner }, set] = useState({});
-  useEffect(() => {
-    loadPanelTexts().then(() => import("./parts/offline.js")).then(set);
-  }, []);
-  return OfflineBanner && html`<${OfflineBanner} ...${offlineState()} />`;
+/** The console opens on the files, so these say when the overview has a problem to show. */
+function Attention() {
+  const { data } = useQuery((signal) => read("ListClusterTroubles", {}, { signal }), [], 60);
+  if (!data || (!data.troubles.length && data.safety.writable)) return null;
+  const link = html`<a class="button small" href=${to("overview")}>${t("shell.see_problem")}</a>`;
+  return html`<div class="page banner"><${Notice} kind="warn" action=${link}>${t("shell.problem")}<//></div>`;
 }
 
 /** Load the list of jobs on files once there is one. */
 function Jobs() {
-  const [{ JobList }, set] = useState({});
-  useEffect(() => {
-    const load = () => loadPanelTexts().then(() => import("./parts/folder-job.js")).then(set);
-    addEventListener("job-started", load);
-    if (user.hasJobs) load();
-  }, []);
-  return JobList && html`<${JobList} />`;
+  const [hasJobs, setHasJobs] = useState(user.hasJobs);
+  useEffect(() => addEventListener("job-started", () => setHasJobs(true)), []);
+  return hasJobs && html`<${JobList} />`;
 }
 
 /** browser/missing-thumbnails.js and browser/adding.js send their lists once they have work. */
@@ -74,15 +77,9 @@ function skip(event) {
   document.getElementById("main").focus();
 }
 
-/** Load a panel's module and render it. An error in the panel does not break the shell. */
-function LazyPanel({ panel, parts, query }) {
-  const [loaded, setLoaded] = useState({});
-  const [broken] = useErrorBoundary((error) => console.error(error));
-  useEffect(() => {
-    panel.load().then(({ Panel }) => setLoaded({ Panel }), (error) => setLoaded({ error }));
-  }, []);
-  const error = broken ?? loaded.error;
+/** An error in the panel does not break the shell. */
+function Page({ Panel, ...route }) {
+  const [error] = useErrorBoundary((broken) => console.error(broken));
   if (error) return html`<div class="page"><${Notice} kind="bad" action=${html`<a href="/">${t("error.back")}</a>`}>${t("shell.broken")} ${errorText(error)}<//></div>`;
-  if (!loaded.Panel) return html`<div class="page"><${Spinner} /></div>`;
-  return html`<div class="page stack wide"><${loaded.Panel} parts=${parts} query=${query} /></div>`;
+  return html`<div class="page stack wide"><${Panel} ...${route} /></div>`;
 }

@@ -1,23 +1,23 @@
-// The buckets panel: the list of buckets, or the page of the selected one.
-import { change, request, useQuery } from "../api.js";
-import { Field, FormDialog } from "../parts/dialog.js";
+// The files panel: the list of buckets, or the page of the selected one.
+import { request, useQuery } from "../api.js";
 import { Icon } from "../parts/icon.js";
-import { NewKey, newKeyFor } from "../parts/key.js";
-import { PagedList, readAll, sortedBy } from "../parts/list.js";
-import { ProgressBar, QueryResult } from "../parts/status.js";
+import { lazy, withTexts } from "../parts/lazy.js";
+import { matching, PagedList, readAll, SearchBox, sortedBy } from "../parts/list.js";
+import { ProgressBar, QueryResult, Spinner } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
-import { bucketName } from "../typed.js";
 import { isReadOnly, user } from "../user.js";
-import { html, useState } from "../view.js";
-import { quotaText } from "./accounts/grants.js";
-import { AccountQuota } from "./bucket/quotas.js";
-import { Bucket } from "./bucket/bucket.js";
-import { nameOf } from "./bucket/name.js";
-import { SearchAll } from "./bucket/search-all.js";
-import { StateTags } from "./bucket/state.js";
-import { TransferPage } from "./transfer/page.js";
+import { html, useEffect, useState } from "../view.js";
+import { nameOf, titleOf } from "./bucket/name.js";
+import { AccountQuota, StateTags } from "./bucket/state.js";
+
+const Bucket = lazy(() => import("./bucket/bucket.js"), "Bucket", Spinner);
+const Create = lazy(() => withTexts(import("./bucket/create.js")), "Create");
+const NewKey = lazy(() => withTexts(import("../parts/key.js")), "NewKey");
+const Results = lazy(() => withTexts(import("./bucket/search-all.js")), "Results");
+const ShareLinks = lazy(() => withTexts(import("./bucket/share-links.js")), "ShareLinks");
+const TransferPage = lazy(() => withTexts(import("./transfer/page.js")), "TransferPage");
 
 const SECONDS = 15;
 
@@ -27,6 +27,7 @@ const mayTransfer = () => user.administrator && !isReadOnly();
 
 export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && mayTransfer()) return html`<${TransferPage} />`;
+  if (parts[0] === "links") return html`<${Title}>${t("shell.buckets")}<//><${ShareLinks} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`
     : html`<${Buckets} query=${query} />`;
@@ -46,14 +47,35 @@ function Buckets({ query }) {
     html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
   return html`
     <header class="spread"><${Title}>${t("shell.buckets")}<//><div class="row">
+      ${!isReadOnly() && html`<a class="button" href=${to("buckets", "links")}>${t("links.title")}</a>`}
       ${mayTransfer() && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) =>
       buckets.length
-        ? html`<${SearchAll} buckets=${buckets} query=${query}>${(named) => html`<${Table} buckets=${named} />`}<//>`
-        : html`<div class="card empty"><h2>${t("buckets.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
-    ${!user.administrator && own.quota !== null && html`<p class="soft">${quotaText(own)}</p>`}
+        ? html`<${SearchAll} buckets=${buckets} query=${query} />`
+        : html`<div class="card empty"><h2>${t(create ? "buckets.none" : "files.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
+    ${!user.administrator && own.quota !== null && html`<p class="soft">${t("people.used", { size: own.usedBytes === null ? "?" : bytes(own.usedBytes), limit: bytes(own.quota) })}</p>`}
     ${creating && html`<${Create} close=${() => setCreating(false)} done=${setMade} />`}
     ${made && html`<${NewKey} made=${made.key} bucket=${made.name} close=${() => go("buckets", made.id, "files")} />`}`;
+}
+
+const namesOf = (bucket) => [titleOf(bucket), ...bucket.globalAliases].join(" ");
+
+/** The buckets, with one search for their names and their files. */
+function SearchAll({ buckets, query }) {
+  const [typed, setTyped] = useState(query.get("search") ?? "");
+  useEffect(() => setTyped(query.get("search") ?? ""), [query]);
+  if (buckets.length < 2) return html`<${Table} buckets=${buckets} />`;
+  const search = typed.trim();
+  const named = matching(buckets, namesOf, search);
+  const type = ({ target }) => {
+    setTyped(target.value);
+    // The browser's Back button then returns from a result to the results.
+    history.replaceState(history.state, "", to("buckets", { search: target.value }));
+  };
+  return html`
+    <div class="files-view"><${SearchBox} label=${t("finder.label")} value=${typed} onInput=${type} /></div>
+    ${named.length > 0 && html`<${Table} buckets=${named} />`}
+    ${search && html`<${Results} key=${search} buckets=${buckets} search=${search} />`}`;
 }
 
 function Table({ buckets }) {
@@ -64,8 +86,8 @@ function Table({ buckets }) {
       <tbody>${shown.map(
         (bucket) => html`
         <tr key=${bucket.id}>
-          <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: bucket.member?.folders.length === 1 && bucket.member.folders[0].folder })}>${nameOf(bucket)}</a>
-            ${" "}<${StateTags} bucket=${bucket} /></th>
+          <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: bucket.member?.folders.length === 1 && bucket.member.folders[0].folder })}>${titleOf(bucket)}</a>
+            ${" "}<${StateTags} bucket=${bucket} isBrief /></th>
           <td class="number">${"bytes" in bucket ? bytes(bucket.bytes) : "–"}</td>
           <td class="number wide-only">${"bytes" in bucket ? number(bucket.objects) : "–"}</td>
           <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td>
@@ -90,23 +112,4 @@ function Limit({ bucket }) {
       : t("buckets.of_size", { size: bytes(maxSize) })
   }</span>
     <${ProgressBar} value=${full} kind=${kind} label=${t("buckets.limit")} /></div>`;
-}
-
-function Create({ close, done }) {
-  const submit = async ({ name: typed, key }) => {
-    const name = bucketName(typed);
-    const bucket = await change("CreateBucket", { globalAlias: name });
-    if (!key) return go("buckets", bucket.id, "files");
-    done({ id: bucket.id, name, key: await newKeyFor(bucket.id, name) });
-  };
-  return html`
-    <${FormDialog} title=${t("buckets.create")} action=${t("create")} close=${close} submit=${submit}>
-      <${Field} label=${t("buckets.name")} hint=${t("buckets.name_hint")} name="name" required autofocus
-        autocapitalize="none" autocomplete="off" spellcheck=${false} />
-      ${
-        user.administrator &&
-        html`<label class="check"><input type="checkbox" name="key" checked /><span>${t("buckets.with_key")}
-        <span class="hint"> ${t("buckets.with_key_hint")}</span></span></label>`
-      }
-    <//>`;
 }

@@ -14,10 +14,8 @@ import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { limitPolicy } from "./accounts/identity-policy.js";
 import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
-import { ShareLinks } from "./bucket/share-links.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
-import { Tokens } from "./keys/tokens.js";
 
 export const Panel = ({ parts }) => (parts[0] ? html`<${Key} key=${parts[0]} id=${parts[0]} />` : html`<${Keys} />`);
 
@@ -59,8 +57,6 @@ function Keys() {
       <${QueryResult} result=${result}>${(keys) => keys.length
         ? html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`
         : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
-    <${ShareLinks} />
-    ${user.administrator && html`<${Tokens} />`}
     ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
       <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
       <${BucketChoice} /><${Expires} /><//>`}

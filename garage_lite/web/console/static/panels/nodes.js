@@ -9,6 +9,7 @@ import { Notice, ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, number, percent, t } from "../texts.js";
+import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { NewAddress } from "./nodes/address.js";
 import { Gone } from "./nodes/gone.js";
@@ -23,21 +24,22 @@ import { NodeState } from "./overview.js";
 const fetchNodes = async () => {
   const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles")];
   const [status, layout, current] = await Promise.all(requests);
+  user.inCluster = layout.roles.length > 1; // for the navigation, after a node was added
   const isUnused = (node) => !node.isUp && !node.role;
   return { nodes: status.nodes.sort((a, b) => isUnused(a) - isUnused(b)), layout, pending: lacksCopies(current), onlyPaths: current.onlyPaths };
 };
 
 export const Panel = ({ parts }) => parts[0] === "gone" ? html`<${Gone} />`
-  : parts[0] === "missing" && parts[1] ? html`<${MissingBlocks} key=${parts[1]} node=${parts[1]} />` : html`<${Nodes} />`;
+  : parts[0] === "missing" && parts[1] ? html`<${MissingBlocks} key=${parts[1]} node=${parts[1]} />` : html`<${Title}>${t("shell.nodes")}<//><${Nodes} />`;
 
-function Nodes() {
+export function Nodes() {
   const result = useQuery(fetchNodes, [], 5);
   const [editing, setEditing] = useState(null);
   const [limiting, setLimiting] = useState(null);
   const [dialing, setDialing] = useState(null);
   const [leaving, setLeaving] = useState(null);
   return html`
-    <header class="stack"><${Title}>${t("shell.nodes")}<//><${Invitations} /></header>
+    <div class="stack"><${Invitations} /></div>
     <${QueryResult} result=${result}>${({ nodes, layout, pending, onlyPaths }) => {
       const shown = nodes.filter(({ role }) => role).map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;

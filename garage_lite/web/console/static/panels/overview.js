@@ -2,13 +2,13 @@
 import { onNode, read, request, useQuery } from "../api.js";
 import { healthSummary, isMissed, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
-import { Events, FileSystemWarnings, Health, lacksText, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
+import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { bytes, expectedEnd, loadPanelTexts, number, percent, rate, relative, serverText, t } from "../texts.js";
+import { bytes, expectedEnd, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { BackupSummary, fetchStatus, kitState } from "./settings/backup/summary.js";
+import { BackupSummary, fetchStatus, hasBackup, kitState, usePlaces } from "./settings/backup/summary.js";
 import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];
@@ -20,7 +20,6 @@ async function fetchHealth() {
   const [health, status, current] = await Promise.all([
     read("GetClusterHealth", {}, options), read("GetClusterStatus", { details: true }, options), read("ListClusterTroubles", { details: true }, options),
   ]);
-  if (current.troubles.some(lacksText)) await loadPanelTexts();
   // The event log remembers the start of a long absence across restarts.
   for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
     Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
@@ -30,7 +29,6 @@ async function fetchHealth() {
 
 async function fetchActivity() {
   const [workers, events] = await Promise.all([onNode("self", "ListWorkers", { busyOnly: true }), read("ListClusterEvents", { details: true })]);
-  if (events.some(lacksText)) await loadPanelTexts();
   return { workers, events };
 }
 
@@ -54,6 +52,7 @@ export function Panel() {
   const activity = useQuery(fetchActivity, [], 5);
   const update = useQuery(() => onNode("self", "GetUpdateStatus"), [], 60);
   const backups = useQuery(fetchStatus, [], 5);
+  const places = usePlaces(backups.data);
   const kit = useQuery(kitState, []);
   // A node can be up but unable to serve reads, for example during recovery. The failed request is
   // better evidence than the reported health.
@@ -63,15 +62,15 @@ export function Panel() {
   return html`
     <${Title}>${t("shell.overview")}<//>
     <${QueryResult} result=${result}>${({ health, nodes, current }) => html`
-      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads }, current, nodes)}>
+      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads, hasBackup: backups.error ? false : hasBackup(backups.data, places) }, current, nodes)}>
         <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
       <${NewVersion} data=${update.data} />
       <${OnlyPaths} names=${current.onlyPaths} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
-      ${nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} kit=${kit.data} isCluster=${nodes.length > 1} />`}
+      ${nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} places=${places} kit=${kit.data} isCluster=${nodes.length > 1} />`}
       ${!failsReads && part(statistics, (data) => html`<div class="grid"><${Capacity} statistics=${data} nodes=${nodes} /><${Contents} ...${data} /></div>`)}
-      <${Nodes} nodes=${nodes} />
+      ${nodes.length > 1 && html`<${Nodes} nodes=${nodes} />`}
       ${part(activity, ({ workers, events }) => html`${workers.length > 0 && html`<${Workers} workers=${workers} />`}<${Events} events=${events} />`)}`}<//>
     <${Traffic} />`;
 }
@@ -82,12 +81,11 @@ function NewVersion({ data }) {
 }
 
 /** The backups, and a reminder of the recovery kit. A single node's backup holds all that a kit does. */
-function Protection({ status, kit, isCluster }) {
-  const needsKit = kit && kit !== "current" && (isCluster || (status && !status.lastGood));
-  const link = html`<a class="button small" href=${to("settings")}>${t("kit.title")}</a>`;
-  return html`<${BackupSummary} status=${status} isCluster=${isCluster} />
+function Protection({ status, places, kit, isCluster }) {
+  const link = html`<a class="button small" href=${to("advanced", "kit")}>${t("kit.title")}</a>`;
+  return html`<${BackupSummary} status=${status} places=${places} isCluster=${isCluster} />
     ${status?.destinations.length === 0 && html`<${UnusedDisk} />`}
-    ${needsKit && html`<${Notice} kind=${isCluster ? "warn" : ""} action=${link}>${t(`kit.${kit}`)}<//>`}`;
+    ${isCluster && kit && kit !== "current" && html`<${Notice} kind="warn" action=${link}>${t(`kit.${kit}`)}<//>`}`;
 }
 
 /** Show the space left for objects, and the used share of the disks of all storage nodes. */

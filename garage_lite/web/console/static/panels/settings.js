@@ -21,7 +21,6 @@ import { DomainCard, DomainScreen } from "./settings/domain/screen.js";
 import { DynamicDns } from "./settings/dynamic-dns.js";
 import { Friends } from "./settings/friends.js";
 import { Host } from "./settings/host.js";
-import { Kit } from "./settings/kit.js";
 import { Logins } from "./settings/logins.js";
 import { Addresses, Maintenance } from "./settings/maintenance.js";
 import { NewBuckets } from "./settings/new-buckets.js";
@@ -33,7 +32,7 @@ import { Update } from "./settings/update.js";
 
 const THEMES = ["", "light", "dark"];
 const PAGES = {
-  backups: [Backup, Friends, Kit, TransferLink],
+  backups: [Backup, Friends, TransferLink],
   disks: [Disks],
   network: [DomainCard, Addresses, DynamicDns, Bandwidth, OfflineReading],
   alerts: [Alerts, Heartbeat, NotificationTargets],

@@ -3,7 +3,6 @@ import { html } from "../view.js";
 
 const PATHS = {
   home: "M3 11l9-7 9 7M5 9.5V20h5v-6h4v6h5V9.5",
-  bucket: "M4 7h16l-2 13H6zM4 7c0-2 3.6-3 8-3s8 1 8 3",
   leave: "M10 4H4v16h6M9 12h12M17 8l4 4-4 4",
   key: "M8 16a4 4 0 1 0 0-8 4 4 0 0 0 0 8zM12 12h9.5v3.5M17.5 12v2.5",
   person: "M12 12a4 4 0 1 0 0-8 4 4 0 0 0 0 8zM4 20c1-7 15-7 16 0",

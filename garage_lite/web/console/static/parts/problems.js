@@ -12,8 +12,7 @@ import { Notice } from "./status.js";
 
 const part = ({ turn }) => (turn === "ended" ? "ended" : "text");
 
-/** Return whether the text of a problem or an event is not among those that are loaded. */
-export const lacksText = (about) => !hasText(`alert.${about.topic}.${part(about)}`);
+const lacksText = (about) => !hasText(`alert.${about.topic}.${part(about)}`);
 
 /** Return a text of a problem or an event, or a general one if a newer node has reported it. */
 const textOf = (about, name, values) => t(`alert.${lacksText(about) ? "unknown" : about.topic}.${name}`, { kind: about.kind, ...values });

@@ -1,13 +1,11 @@
-// Shows who can use a folder, and gives, changes and ends their access.
+// The part of the share dialog that shows who can use a folder, and gives, changes and ends their access.
 import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Dialog } from "../../parts/dialog.js";
 import { Choice, PagedList } from "../../parts/list.js";
 import { ErrorNotice, QueryResult } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { nameOf } from "../bucket/name.js";
 import { allow, deny, describeGrant, LevelFields, placeOf } from "./levels.js";
 
 const overlaps = (one, other) => one.startsWith(other) || other.startsWith(one);
@@ -16,16 +14,9 @@ const overlaps = (one, other) => one.startsWith(other) || other.startsWith(one);
 export function FolderPeople({ bucket, folder, close }) {
   const load = () => Promise.all([read("ListAccounts"), read("GetBucketInfo", { id: bucket.id })]);
   const result = useQuery(load, []);
-  const name = sanitizeName(folder.split("/").findLast(Boolean) ?? nameOf(bucket));
-  return html`<${Dialog} title=${t("people.share_title", { name })} close=${close}>
-    <${QueryResult} result=${result}>${([accounts, info]) => html`
-      <${People} members=${accounts.filter((each) => !each.administrator)} bucket=${info}
-        folder=${folder} reload=${result.reload} close=${close} />`}<//>
-    ${
-      !result.data &&
-      html`<div class="actions">
-      <button class="button" onClick=${close}>${t("close")}</button></div>`
-    }<//>`;
+  return html`<${QueryResult} result=${result}>${([accounts, info]) => html`
+    <${People} members=${accounts.filter((each) => !each.administrator)} bucket=${info}
+      folder=${folder} reload=${result.reload} close=${close} />`}<//>`;
 }
 
 function People({ members, bucket, folder, reload, close }) {

@@ -13,7 +13,6 @@ import { user } from "../../user.js";
 import { html, useRef, useState } from "../../view.js";
 import { BucketIdentities } from "../accounts/grants.js";
 import { nameOf } from "./name.js";
-import { Policy, PublicAccess } from "./policy.js";
 import { Presets } from "./presets.js";
 import { Visibility } from "./visibility.js";
 import { ShareLinks } from "./share-links.js";
@@ -40,8 +39,6 @@ export function Tab({ bucket, reload }) {
     ${keys.data && html`<${Presets} bucket=${bucket} keys=${keys.data} reload=${renew} />`}
     <${BucketIdentities} bucket=${bucket} />
     <${ShareLinks} bucket=${bucket} reload=${reload} />
-    <${Policy} bucket=${bucket} reload=${reload} />
-    <${PublicAccess} bucket=${bucket} reload=${reload} />
     ${made && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}`;
 }
 

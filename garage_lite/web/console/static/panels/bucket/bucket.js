@@ -1,26 +1,27 @@
 // The page of one bucket: its name, its usage and its tabs.
 import { read, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
+import { lazy, withTexts } from "../../parts/lazy.js";
 import { Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { loadStyle } from "../../photos/dom.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
 import { isReadOnly, seesVersions, user } from "../../user.js";
-import { html, useEffect, useState } from "../../view.js";
-import { nameOf } from "./name.js";
-import { PublicWriteWarning } from "./policy.js";
+import { html, useEffect } from "../../view.js";
+import { nameOf, titleOf } from "./name.js";
 import { Size } from "./size.js";
 import { StateTags } from "./state.js";
 
+const lazyTab = (load) => lazy(load, "Tab", Spinner);
 const TABS = {
-  files: () => import("./files.js"),
-  access: () => import("./access.js"),
-  website: () => import("./website.js"),
-  settings: () => import("./settings.js"),
+  files: lazyTab(() => import("./files.js")),
+  access: lazyTab(() => withTexts(import("./access.js"))),
+  website: lazyTab(() => withTexts(import("./website.js"))),
+  settings: lazyTab(() => withTexts(import("./settings.js"))),
 };
 /** Views that belong to the tab "files". */
-const FILE_VIEWS = { deleted: () => import("./versions/deleted.js") };
+const FILE_VIEWS = { deleted: lazyTab(() => withTexts(import("./versions/deleted.js"))) };
 
 const tabsOf = (member) =>
   member
@@ -51,34 +52,22 @@ export function Bucket({ id, tab, query }) {
     return html`<${Title}>${t("shell.buckets")}<//>
       <${Notice} kind="warn" action=${back}>${t("browser.bucket_not_given")}<//>`;
   }
+  // The files need the room, so they have one link in place of the tabs.
+  const isFiles = current === "files";
+  const at = query.get("at") ?? "";
+  const button = (icon, text, ...route) => html`<a class="button small" href=${to("buckets", id, ...route)}>
+    <${Icon} name=${icon} />${t(text)}</a>`;
+  const tabLink = (name) => html`<a key=${name} href=${to("buckets", id, name)}
+    aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`;
   return html`<${QueryResult} result=${result}>${(bucket) => html`
-    <header class="stack bucket-head">
-      <a class="row back" href=${to("buckets")}><${Icon} name="back" /><span class="wide-label">${t("shell.buckets")}</span></a>
-      <div class="spread"><${Title}>${nameOf(bucket)}<//>${"bytes" in bucket && html`<${Size} bucket=${bucket} />`}</div>
-      <div class="spread"><${StateTags} bucket=${bucket} />
-        ${
-          bucket.versioning &&
-          view === "files" &&
-          hasBin(bucket, query.get("at") ?? "") &&
-          html`<a class="button small" href=${to("buckets", id, "deleted", { at: query.get("at") })}>
-          <${Icon} name="trash" />${t("versions.deleted")}</a>`
-        }</div>
-      <${PublicWriteWarning} bucket=${bucket} />
-      ${
-        tabs.length > 1 &&
-        html`<nav class="tabs" aria-label=${nameOf(bucket)}>${tabs.map(
-          (name) => html`
-        <a key=${name} href=${to("buckets", id, name)} aria-current=${name === current ? "page" : null}>${t(`bucket.${name}`)}</a>`,
-        )}</nav>`
-      }
+    <header class="bucket-head">
+      <a class="back" href=${to("buckets")} aria-label=${t("files.all")}><${Icon} name="back" /></a>
+      <${Title}>${(isFiles ? titleOf : nameOf)(bucket)}<//><${StateTags} bucket=${bucket} isBrief=${isFiles} />
+      <div class="row">${"bytes" in bucket && html`<${Size} bucket=${bucket} />`}
+        ${bucket.versioning && view === "files" && hasBin(bucket, at) && button("trash", "versions.deleted", "deleted", { at })}
+        ${isFiles && tabs.length > 1 && button("settings", "bucket.open_settings", tabs.at(-1))}</div>
+      ${bucket.publicAccess?.write?.length > 0 && html`<${Notice} kind="warn">${t("policy.anyone_writes")}<//>`}
+      ${!isFiles && html`<nav class="tabs" aria-label=${nameOf(bucket)}>${tabs.map(tabLink)}</nav>`}
     </header>
-    <${Tab} key=${view} load=${FILE_VIEWS[view] ?? TABS[view]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
-}
-
-function Tab({ load, ...rest }) {
-  const [loaded, setLoaded] = useState(null);
-  useEffect(() => {
-    load().then(setLoaded);
-  }, []);
-  return loaded ? html`<${loaded.Tab} ...${rest} />` : html`<${Spinner} />`;
+    <${FILE_VIEWS[view] ?? TABS[view]} bucket=${bucket} query=${query} reload=${result.reload} />`}<//>`;
 }

@@ -1,6 +1,7 @@
 // The file browser of a bucket. Its parts are in browser/.
 import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
+import { lazy, withTexts } from "../../parts/lazy.js";
 import { More } from "../../parts/list.js";
 import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
@@ -11,16 +12,17 @@ import { html, useLayoutEffect, useState } from "../../view.js";
 import { DropZone, UploadWatcher, useAdding } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
 import { downloadArchive } from "./browser/content.js";
-import { Dialogs } from "./browser/dialogs.js";
 import { useExistingFolder } from "./browser/folder-names.js";
 import { useFoldersBySize } from "./browser/folder-size.js";
 import { useFolder } from "./browser/folder.js";
 import { isGiven, isLost, ListingError } from "./browser/given.js";
-import { Grid } from "./browser/grid.js";
 import { List } from "./browser/list.js";
 import { SelectionBar, useSelection } from "./browser/selection.js";
 import { Empty, Status } from "./browser/status.js";
-import { Toolbar, useViewOptions } from "./browser/toolbar.js";
+import { Toolbar, useView, useViewOptions } from "./browser/toolbar.js";
+
+const Dialogs = lazy(() => withTexts(import("./browser/dialogs.js")), "Dialogs");
+const Grid = lazy(() => import("./browser/grid.js"), "Grid");
 
 /** Whether the dialog `name` returns to the photo viewer, if it is opened from `dialog`. */
 const leadsToViewer = (dialog, name) =>
@@ -33,10 +35,11 @@ const afterClosing = ({ isFromViewer, entry }) =>
 export function Tab({ bucket, query, reload }) {
   const at = query.get("at") ?? "";
   const options = useViewOptions(query.get("search") ?? "");
-  const { order, setOrder, view } = options;
+  const { order, setOrder } = options;
   const search = options.typed.trim();
   const listed = useFolder(bucket.id, at, { search, ...order });
   const folder = useFoldersBySize(bucket.id, listed, order);
+  const [view, setView] = useView(folder.entries, at);
   const visible = folder.entries?.filter(({ key }) => view !== "grid" || !isSystemFile(key));
   const selection = useSelection(
     { ...folder, entries: visible },
@@ -87,7 +90,8 @@ export function Tab({ bucket, query, reload }) {
   if (isLost(bucket, at, folder.error)) return error;
   return html`
     <${DropZone} drop=${mayWrite(bucket, at) && add}>
-      <${Toolbar} ...${{ bucket, at, options, add, open, packing }} download=${downloadAll} />
+      <${Toolbar} ...${{ bucket, at, add, open, packing }} download=${downloadAll}
+        options=${{ ...options, view, setView }} />
       <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value())} />
       ${error}
       ${checking && html`<${Spinner} text=${t("files.checking")} />`}
@@ -97,7 +101,11 @@ export function Tab({ bucket, query, reload }) {
       <${More} list=${folder} />
     <//>
     <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
-    <${Dialogs} key=${dialog.name} ...${{ ...dialog, bucket, at, folder, open, archive, changed, close }} />
+    ${
+      isCovered &&
+      html`<${Dialogs} key=${dialog.name}
+      ...${{ ...dialog, bucket, at, folder, open, archive, changed, close }} />`
+    }
     ${question}`;
 }
 

@@ -1,6 +1,6 @@
 // The display name of a bucket.
 import { sortedBy } from "../../parts/list.js";
-import { sanitizeName } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 
 /** Return the preferred global alias. Aliases that look like domains are used last. */
 const commonName = ({ globalAliases }) => globalAliases.find((name) => !name.includes(".")) ?? globalAliases[0];
@@ -8,6 +8,9 @@ const commonName = ({ globalAliases }) => globalAliases.find((name) => !name.inc
 /** Return a bucket's display name: a global alias, else a local alias, else a prefix of its id. */
 export const nameOf = (bucket) => commonName(bucket) ?? bucket.keys?.find((key) => key.bucketLocalAliases?.length)?.bucketLocalAliases[0]
   ?? bucket.localAliases?.[0]?.alias ?? bucket.id.slice(0, 16);
+
+/** Like `nameOf`, where no S3 settings are shown. */
+export const titleOf = (bucket) => (bucket.member?.hasDefaultName ? t("files.own") : nameOf(bucket));
 
 /** Return the buckets as the `options` of a `Choice`. */
 export const bucketOptions = (buckets) =>

@@ -8,10 +8,6 @@ import { html, useState } from "../../view.js";
 
 const BLOCK_SETTINGS = 4;
 
-/** A warning if the policy lets anyone write. Every tab of the bucket shows it. */
-export const PublicWriteWarning = ({ bucket }) =>
-  bucket.publicAccess?.write?.length > 0 && html`<${Notice} kind="warn">${t("policy.anyone_writes")}<//>`;
-
 export function Policy({ bucket, reload }) {
   const fetchText = async () => (await read("GetBucketPolicy", { bucketId: bucket.id })).policy ?? "";
   // Presets and the public switch change the policy, so the text is fetched again after them.

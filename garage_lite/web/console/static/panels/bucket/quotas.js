@@ -3,17 +3,9 @@ import { change } from "../../api.js";
 import { Field } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { reloadAfter } from "../../parts/toasts.js";
-import { to } from "../../router.js";
-import { bytes, sanitizeName, t } from "../../texts.js";
+import { t } from "../../texts.js";
 import { html } from "../../view.js";
-
-/** The quota of the account that the bucket counts against, if there is one. */
-export function AccountQuota({ bucket: { accountQuota } }) {
-  if (!accountQuota) return null;
-  const { account, maxSize } = accountQuota;
-  return html`<a class="small-text" href=${to("accounts", account)}>
-    ${t("quotas.account", { size: bytes(maxSize), name: sanitizeName(account) })}</a>`;
-}
+import { AccountQuota } from "./state.js";
 
 export function Quotas({ bucket, reload }) {
   const { maxSize, maxObjects } = bucket.quotas;

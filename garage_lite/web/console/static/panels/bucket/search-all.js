@@ -1,9 +1,9 @@
-// One search over all of the user's buckets, for their names and their files. The node searches the
+// One search over all of the user's buckets for their files. The node searches the
 // small buckets together. The others are searched one after the other, so that it works on one
 // request at a time however many there are.
 import { request, useQuery } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
-import { matching, More, SearchBox, usePages } from "../../parts/list.js";
+import { More, usePages } from "../../parts/list.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";
@@ -11,29 +11,9 @@ import { html, useEffect, useState } from "../../view.js";
 import { baseName, isFolder, parentOf, TYPING_MS, useFolder } from "./browser/folder.js";
 import { iconOf, labelOf } from "./browser/list.js";
 import { Status } from "./browser/status.js";
-import { nameOf } from "./name.js";
+import { titleOf } from "./name.js";
 
 const SHOWN = 20;
-
-const namesOf = (bucket) => [nameOf(bucket), ...bucket.globalAliases].join(" ");
-
-/** `buckets` are sorted. `children(buckets)` shows those whose names match. */
-export function SearchAll({ buckets, query, children }) {
-  const [typed, setTyped] = useState(query.get("search") ?? "");
-  useEffect(() => setTyped(query.get("search") ?? ""), [query]);
-  if (buckets.length < 2) return children(buckets);
-  const search = typed.trim();
-  const named = matching(buckets, namesOf, search);
-  const type = ({ target }) => {
-    setTyped(target.value);
-    // The browser's Back button then returns from a result to the results.
-    history.replaceState(history.state, "", to("buckets", { search: target.value }));
-  };
-  return html`
-    <div class="files-view"><${SearchBox} label=${t("finder.label")} value=${typed} onInput=${type} /></div>
-    ${named.length > 0 && children(named)}
-    ${search && html`<${Results} key=${search} buckets=${buckets} search=${search} />`}`;
-}
 
 /**
  * Return by bucket id the matches, as {entries, total}, or null if the bucket needs a search of its
@@ -51,7 +31,7 @@ async function searchSmallBuckets(search, signal, report) {
   return found;
 }
 
-function Results({ buckets, search }) {
+export function Results({ buckets, search }) {
   const [found, setFound] = useState({});
   const { data, error, reload } = useQuery(
     (signal) => searchSmallBuckets(search, signal, setFound),
@@ -101,8 +81,8 @@ function Matches({ bucket, search, entries, total, children }) {
     ${!isFolder(key) && html`<span class="soft small-text">${bytes(size)}</span>`}</li>`;
   const all = html`<a href=${to("buckets", bucket.id, "files", { search })}>
     ${t("finder.all", { n: total })}</a>`;
-  return html`<section class="card stack" aria-label=${nameOf(bucket)}>
-    <h2>${nameOf(bucket)}</h2>${children}
+  return html`<section class="card stack" aria-label=${titleOf(bucket)}>
+    <h2>${titleOf(bucket)}</h2>${children}
     ${total > 0 && html`<ul class="names found">${entries.slice(0, SHOWN).map(row)}</ul>`}
     ${total > SHOWN && all}</section>`;
 }

@@ -10,6 +10,7 @@ import { Encryption } from "./encryption.js";
 import { Lifecycle } from "./lifecycle.js";
 import { Notifications } from "./notifications.js";
 import { ObjectLock } from "./object-lock.js";
+import { Policy, PublicAccess } from "./policy.js";
 import { Quotas } from "./quotas.js";
 import { Purge } from "./purge.js";
 import { Restore } from "./restore.js";
@@ -21,6 +22,7 @@ const PAGES = {
   protection: [Versioning, Lifecycle, ObjectLock, Encryption],
   recovery: [Restore, Purge],
   applications: [Cors, Notifications, Compatibility],
+  advanced: [Policy, PublicAccess],
 };
 const MEMBER_PAGES = { general: [Aliases, EmptyBucket, DeleteBucket], protection: [Versioning, Lifecycle], applications: [Cors] };
 

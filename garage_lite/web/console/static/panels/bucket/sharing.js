@@ -1,4 +1,5 @@
-// Creates a link with which anyone can download a file or a folder, or send files to a folder.
+// The share dialog: makes a link to download a file or a folder or to collect files, or gives people
+// access to a folder.
 import { change, request } from "../../api.js";
 import { Address } from "../../parts/address.js";
 import { Dialog, Field } from "../../parts/dialog.js";
@@ -8,8 +9,9 @@ import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { mayWrite, user } from "../../user.js";
 import { html, useState } from "../../view.js";
+import { FolderPeople } from "../accounts/folder-people.js";
 import { MissingThumbnails } from "./browser/missing-thumbnails.js";
-import { nameOf } from "./name.js";
+import { titleOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
 
@@ -34,14 +36,14 @@ export function ShareDialog({ bucket, object, close }) {
   const [link, setLink] = useState(null);
   const make = async (options) => setLink(await linkTo(bucket, object.key, options));
   return html`
-    <${Dialog} title=${t("sharing.title", { name: sanitizeName(object.key.split("/").findLast(Boolean) ?? nameOf(bucket)) })} close=${close}>
+    <${Dialog} title=${t("sharing.title", { name: sanitizeName(object.key.split("/").findLast(Boolean) ?? titleOf(bucket)) })} close=${close}>
       ${
         link
           ? html`<div class="share stack">
         <${Address} of=${link} label=${t("sharing.link")} />
         <p>${t("sharing.until", { when: dateTime(link.until) })} ${
           link.id &&
-          html`<a href=${user.administrator ? to("buckets", bucket.id, "access") : to("keys")} onClick=${close}>${t("links.manage")}</a>`
+          html`<a href=${to("buckets", "links")} onClick=${close}>${t("links.manage")}</a>`
         }</p>
         ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${object.key} />`}
         ${link.reach === "home" && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
@@ -51,15 +53,29 @@ export function ShareDialog({ bucket, object, close }) {
             : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`
         }
         <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div></div>`
-          : html`<${Options} isFolder=${/(^|\/)$/.test(object.key)} mayReceive=${mayWrite(bucket, object.key)}
-            make=${make} close=${close} />`
+          : html`<${Purposes} bucket=${bucket} name=${object.key} make=${make} close=${close} />`
       }
     <//>`;
 }
 
-function Options({ isFolder, mayReceive, make, close }) {
-  const [kind, setKind] = useState(isFolder ? "folder" : "file");
-  const [hours, setHours] = useState(isFolder ? 168 : 24);
+function Purposes({ bucket, name, make, close }) {
+  const offered = /(^|\/)$/.test(name)
+    ? ["folder", user.administrator && "people", mayWrite(bucket, name) && "upload"].filter(Boolean)
+    : ["file"];
+  const [kind, setKind] = useState(offered[0]);
+  const button = (each) => html`<button key=${each} aria-pressed=${String(each === kind)}
+    onClick=${() => setKind(each)}>${t(`links.purpose_${each}`)}</button>`;
+  return html`
+    ${offered.length > 1 && html`<div class="segments" role="group" aria-label=${t("links.purpose")}>${offered.map(button)}</div>`}
+    ${
+      kind === "people"
+        ? html`<${FolderPeople} bucket=${bucket} folder=${name} close=${close} />`
+        : html`<${Options} kind=${kind} make=${make} close=${close} />`
+    }`;
+}
+
+function Options({ kind, make, close }) {
+  const [hours, setHours] = useState(kind === "file" ? 24 : 168);
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
   const submit = async (event) => {
@@ -75,15 +91,6 @@ function Options({ isFolder, mayReceive, make, close }) {
     setBusy(false);
   };
   return html`<form class="stack" onSubmit=${submit}>
-    ${
-      isFolder &&
-      mayReceive &&
-      html`<fieldset class="row"><legend>${t("links.purpose")}</legend>${["folder", "upload"].map(
-        (each) => html`
-      <label key=${each} class="check"><input type="radio" name="kind" checked=${kind === each} onChange=${() => setKind(each)} />
-        <span>${t(`links.purpose_${each}`)}</span></label>`,
-      )}</fieldset>`
-    }
     <p>${t(`links.hint_${kind}`)}</p>
     ${kind === "upload" && html`<${Field} label=${t("links.limit")} name="limit" type="number" step="any" min="0.001" max="1000000" defaultValue="5" required />`}
     <${Field} label=${t("sharing.how_long")} name="hours">${(attributes) => html`

@@ -2,7 +2,7 @@
 import { Dialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { isReadOnly, mayWrite, seesVersions, user } from "../../../user.js";
+import { isReadOnly, mayWrite, seesVersions } from "../../../user.js";
 import { html } from "../../../view.js";
 import { contentOf } from "./content.js";
 import { baseName, isFolder, parentOf } from "./folder.js";
@@ -28,7 +28,6 @@ export function Actions({ bucket, entry, open, archive, close }) {
           : html`<a class="button quiet" href=${contentOf(bucket.id, key)} download=${baseName(key)} onClick=${() => setTimeout(close)}>${download}</a>`
       }
       ${mayShare && item("share", "share", "share")}
-      ${mayShare && isFolder(key) && user.administrator && item("people", "person", "people.share")}
       ${!isFolder(key) && bucket.versioning && seesVersions(bucket, key) && item("history", "history", "versions.history")}
       ${mayRename && item("rename", "edit", "browser.rename")}
       ${isWritable && item("move", "move", "browser.move")}

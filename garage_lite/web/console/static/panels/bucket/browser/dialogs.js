@@ -5,7 +5,6 @@ import { mediaKind } from "../../../photos/kinds.js";
 import { go } from "../../../router.js";
 import { t } from "../../../texts.js";
 import { html } from "../../../view.js";
-import { FolderPeople } from "../../accounts/folder-people.js";
 import { DeleteDialog } from "../delete-files.js";
 import { Preview } from "../preview.js";
 import { ShareDialog } from "../sharing.js";
@@ -28,8 +27,6 @@ export function Dialogs({ name, entry, keys, everything, isResumed, ...shared })
   if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
   if (name === "share")
     return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
-  if (name === "people")
-    return html`<${FolderPeople} bucket=${bucket} folder=${entry.key} close=${close} />`;
   if (name === "history")
     return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
   if (name === "delete")

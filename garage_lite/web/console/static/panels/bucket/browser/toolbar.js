@@ -1,11 +1,12 @@
 // The controls above the files: the path, the buttons, the search, the sort order and the view.
 import { Icon } from "../../../parts/icon.js";
 import { SearchBox } from "../../../parts/list.js";
+import { isSystemFile, mediaKind } from "../../../photos/kinds.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { isReadOnly, mayWrite, user } from "../../../user.js";
-import { html, useState } from "../../../view.js";
-import { nameOf } from "../name.js";
+import { isReadOnly, mayWrite } from "../../../user.js";
+import { html, useRef, useState } from "../../../view.js";
+import { titleOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
 import { isGiven } from "./given.js";
 
@@ -26,12 +27,25 @@ function useStored(key, choices, nameOfChoice = String) {
   return [choices.find((choice) => nameOfChoice(choice) === name) ?? choices[0], choose];
 }
 
-/** Return the typed search, the sort order and the view, with their setters. */
+/** Return the typed search and the sort order, with their setters. */
 export function useViewOptions(search) {
   const [typed, setTyped] = useState(search);
   const [order, setOrder] = useStored("files order", ORDERS, orderName);
-  const [view, setView] = useStored("files view", VIEWS);
-  return { typed, setTyped, order, setOrder, view, setView };
+  return { typed, setTyped, order, setOrder };
+}
+
+/**
+ * Return the view and its setter. Folders that hold mostly photos and videos have a choice of their
+ * own, by default the grid. A folder's first entries decide, so that the view stays while it changes.
+ */
+export function useView(entries, at) {
+  const kind = useRef({});
+  const files = entries?.filter(({ key }) => !isSystemFile(key));
+  if (kind.current.at !== at && files?.length)
+    kind.current = { at, isPhotos: files.filter(mediaKind).length * 2 > files.length };
+  const ofFiles = useStored("files view", VIEWS);
+  const ofPhotos = useStored("photos view", [...VIEWS].reverse());
+  return kind.current.at === at && kind.current.isPhotos ? ofPhotos : ofFiles;
 }
 
 /** `download` is set if the folder can be downloaded as a whole. */
@@ -51,13 +65,7 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
           isGiven(bucket, at) &&
           !isReadOnly() &&
           html`<button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
-          ${t("links.share_folder")}</button>`
-        }
-        ${
-          user.administrator &&
-          !isReadOnly() &&
-          html`<button class="button" onClick=${() => open("people", { key: at })}><${Icon} name="person" />
-          ${t("people.share")}</button>`
+          ${t("share")}</button>`
         }
         ${
           download &&
@@ -96,7 +104,7 @@ export function Path({ bucket, at, tab = "files" }) {
     at: `${names.slice(0, index + 1).join("/")}/`,
   }));
   return html`<nav class="path" aria-label=${t("files.path")}>
-    <a href=${to("buckets", bucket.id, tab)}>${nameOf(bucket)}</a>
+    <a href=${to("buckets", bucket.id, tab)}>${titleOf(bucket)}</a>
     ${steps.map(
       (step) => html`<span key=${step.at}><span aria-hidden="true"> / </span>
       <a href=${to("buckets", bucket.id, tab, { at: step.at })}>${sanitizeName(step.name)}</a></span>`,

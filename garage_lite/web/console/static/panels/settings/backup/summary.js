@@ -31,6 +31,13 @@ export function usePlaces(status) {
   return places;
 }
 
+/** Return whether all buckets are in a backup on another disk, or undefined until that is known. */
+export function hasBackup(status, places) {
+  const made = status?.destinations.filter(({ lastGood }) => lastGood);
+  if (!made || made.some(({ kind, destination }) => kind === "folder" && !places[destination])) return undefined;
+  return !status.inNoBackup.length && made.some(({ destination }) => !places[destination]?.sharesDisk);
+}
+
 /** Return a destination's name for people, such as "Disk WD Elements". */
 export function titleOf({ destination, kind }, place) {
   if (kind === "friend") return t("backup.at_friend", { name: sanitizeName(destination.replace("friend:", "")) });
@@ -69,8 +76,7 @@ export function progressOf({ state, progress, waiting, isPaused }) {
 }
 
 /** Another node may back a cluster up, so a member without backups gets only a hint. */
-export function BackupSummary({ status, isCluster }) {
-  const places = usePlaces(status);
+export function BackupSummary({ status, places, isCluster }) {
   const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
   if (status?.isTrialRestore) return html`<${Notice} kind="warn" action=${link}>${t("backup.trial")}<//>`;
   if (!status || status.unavailableReason) return null;

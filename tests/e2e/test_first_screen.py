@@ -1,0 +1,207 @@
+"""Tests that the console opens on files, and that the rest is one click further."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.client import Client
+from tests.e2e.conftest import ConsoleNode
+from tests.e2e.photos import noisy
+
+SCREENS = {"laptop": {"width": 1280, "height": 720}, "phone": {"width": 390, "height": 664}}
+FOLDER_BYTES_MAX = 72_000
+"""Scripts, styles and texts, compressed, of a first page that is a grid of photos."""
+
+
+@pytest.fixture(scope="module")
+def home(browser, tmp_path_factory):
+    """A box with the owner's one bucket, which has a folder of photos, and with a member."""
+    with ConsoleNode(tmp_path_factory.mktemp("home")).running() as box:
+        box.claim()
+        client = Client(box)
+        family = client.bucket("family")
+        box.cli("bucket", "versioning", "--enable", "family")
+        with opened(browser) as (page, _):
+            photo = noisy(page, 200, 150, quality=0.5)
+        for name in [*(f"Camera/IMG_{n}.jpg" for n in range(8)), "Camera/list.txt", "Tax.pdf"]:
+            assert client.call("PUT", f"{family}/content", photo, key=name).status == 200
+        yield box
+
+
+def log_in(page, box):
+    page.context.add_cookies([{"name": "gl_s", "value": box.log_in(), "url": box.url}])
+    page.goto(box.url)
+
+
+def look(page, name):
+    expect(page.locator(".spinner")).to_have_count(0)
+    check_fits(page)
+    check_accessible(page)
+    picture(page, f"first-{name}", full_page=False)
+
+
+def navigation(page):
+    return page.get_by_role("navigation", name="Main")
+
+
+def follow(scope, name):
+    scope.get_by_role("link", name=name, exact=True).click()
+
+
+def is_above_the_fold(page, locator):
+    bar, box = navigation(page).bounding_box(), locator.bounding_box()
+    return box["y"] + box["height"] <= (bar["y"] or page.viewport_size["height"])
+
+
+@pytest.mark.parametrize("screen", SCREENS)
+def test_the_first_photo_is_two_clicks_from_the_login(browser, home, screen):
+    with opened(browser, viewport=SCREENS[screen]) as (page, _):
+        log_in(page, home)
+        expect(page.get_by_role("heading", level=1)).to_have_text("family")
+        expect(navigation(page).get_by_role("listitem")).to_have_text(
+            ["Files", "Overview", "Devices", "People", "Settings", "Advanced", "Log out"]
+        )
+        expect(page.get_by_text(re.compile("^(Private|Versioned)$"))).to_have_count(0)
+        assert is_above_the_fold(page, page.get_by_role("row").filter(has_text="Tax.pdf"))
+        look(page, f"files-{screen}")
+        page.get_by_role("link", name="Camera").click()
+        tile = page.get_by_role("button", name="IMG_0.jpg", exact=True)
+        expect(tile.locator("img")).to_be_visible()
+        assert is_above_the_fold(page, tile) and tile.bounding_box()["y"] < 300
+        look(page, f"grid-{screen}")
+        tile.click()
+        expect(page.locator(".pswp img").first).to_be_visible()
+
+
+def test_each_kind_of_folder_remembers_its_view(browser, home):
+    with opened(browser) as (page, _):
+        log_in(page, home)
+        page.get_by_role("link", name="Camera").click()
+        expect(page.get_by_role("button", name="Grid")).to_have_attribute("aria-pressed", "true")
+        page.reload()
+        expect(page.locator("main img").first).to_be_visible()
+        sizes = page.evaluate(
+            "performance.getEntriesByType('resource').map(e => [e.name, e.encodedBodySize])"
+        )
+        total = sum(size for name, size in sizes if "/static/" in name)
+        assert total <= FOLDER_BYTES_MAX, (total, sizes)
+        page.get_by_role("button", name="List", exact=True).click()
+        page.reload()
+        expect(page.get_by_role("row").filter(has_text="IMG_0.jpg")).to_be_visible()
+        page.get_by_role("button", name="Grid").click()
+        follow(page, "family")
+        expect(page.get_by_role("row").filter(has_text="Tax.pdf")).to_be_visible()
+
+
+@pytest.mark.parametrize("screen", SCREENS)
+def test_a_member_lands_in_their_own_files(browser, home, screen):
+    name = f"zoe-{screen}"
+    with opened(browser, viewport=SCREENS[screen]) as (page, _):
+        log_in(page, home)
+        follow(navigation(page), "People")
+        page.get_by_role("button", name="Add a person").last.click()
+        page.get_by_label("Name").fill(name)
+        page.get_by_label("Your own password").fill(PASSWORD)
+        page.get_by_role("button", name="Create").click()
+        invitation = page.locator("dialog code").inner_text()
+        page.goto(home.url)  # The member's space is not the owner's second bucket.
+        page.get_by_role("link", name="Camera").click()
+        expect(page.get_by_role("button", name="IMG_0.jpg", exact=True)).to_be_visible()
+        if screen == "phone":
+            page.locator(".more-tools").click()
+        page.get_by_role("button", name="Share", exact=True).click()
+        dialog = page.get_by_role("dialog")
+        look(page, f"share-{screen}")
+        dialog.get_by_role("button", name="Collect files").click()
+        expect(dialog.get_by_text("can send files")).to_be_visible()
+        dialog.get_by_role("button", name="People").click()
+        dialog.get_by_label("Person").select_option(label=name)
+        look(page, f"share-people-{screen}")
+        dialog.get_by_role("button", name="Give access").click()
+        expect(dialog.get_by_role("listitem").filter(has_text=name)).to_be_visible()
+    with opened(browser, viewport=SCREENS[screen]) as (page, _):
+        page.goto(invitation)
+        for label in ("New password", "Repeat it"):
+            page.get_by_label(label).fill("four quiet rivers")
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("heading", level=1)).to_have_text("My files")
+        expect(page.get_by_text("No files")).to_be_visible()
+        assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
+        look(page, f"member-{screen}")
+        follow(navigation(page), "Files")
+        expect(page.get_by_role("rowheader")).to_have_text(["family", "My files"])
+        assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
+        look(page, f"member-list-{screen}")
+
+
+@pytest.mark.parametrize("screen", SCREENS)
+def test_an_operator_finds_the_rest(browser, home, screen):
+    with opened(browser, viewport=SCREENS[screen]) as (page, _):
+        log_in(page, home)
+        follow(page, "Bucket settings")
+        expect(page.get_by_text("Versioned", exact=True)).to_be_visible()
+        follow(page.get_by_role("main"), "Advanced")
+        expect(page.get_by_role("heading", name="Bucket policy")).to_be_visible()
+        look(page, f"policy-{screen}")
+        follow(navigation(page), "Advanced")
+        expect(page.get_by_role("button", name="Invite a node")).to_be_visible()
+        look(page, f"advanced-{screen}")
+        for name in ("Admin tokens", "Recovery kit"):
+            follow(page, name)
+            expect(page.get_by_role("heading", name=name)).to_be_visible()
+        page.goto(f"{home.url}/#/nodes")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
+        expect(navigation(page).locator("[aria-current]")).to_have_text("Advanced")
+        follow(navigation(page), "Files")
+        expect(page.get_by_role("button", name="New bucket")).to_be_visible()
+        look(page, f"list-{screen}")
+        follow(navigation(page), "Overview")
+        expect(page.locator(".health.warn h2")).to_have_text("Your files need a second copy")
+        expect(page.get_by_text("recovery kit")).to_have_count(0)
+        look(page, f"overview-{screen}")
+
+
+def test_the_files_say_when_there_is_a_problem(browser, home):
+    def with_problem(route):
+        answer = Client(home).ask("GET", "/v2/ListClusterTroubles")
+        route.fulfill(json=answer | {"troubles": [{"kind": "disk_failing"}]})
+
+    with opened(browser) as (page, _):
+        page.route("**/v2/ListClusterTroubles", with_problem)
+        log_in(page, home)
+        expect(page.get_by_text("needs your attention")).to_be_visible()
+        picture(page, "first-problem")
+        follow(page, "Show")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
+
+
+ONE, OTHER = "/mnt/one", "s3://elsewhere"
+
+
+@pytest.mark.parametrize(
+    ("made", "shares_disk", "left_out", "is_green"),
+    [
+        ({ONE: True}, False, [], True),
+        ({ONE: False}, False, [], False),
+        ({ONE: True}, True, [], False),
+        ({ONE: True, OTHER: True}, True, [], True),
+        ({ONE: True, OTHER: False}, True, [], False),
+        ({OTHER: True}, False, [{"name": "videos"}], False),
+        ({}, False, [], False),
+    ],
+)
+def test_only_a_complete_backup_on_another_disk_is_a_second_copy(
+    browser, home, made, shares_disk, left_out, is_green
+):
+    destinations = [
+        {"destination": name, "kind": "folder" if name == ONE else "s3", "lastGood": good or None}
+        for name, good in made.items()
+    ]
+    status = {"destinations": destinations, "inNoBackup": left_out, "lastGood": True}
+    script = """async (facts) =>
+      (await import("/static/panels/settings/backup/summary.js")).hasBackup(...facts)"""
+    with opened(browser) as (page, _):
+        page.goto(f"{home.url}/login")
+        assert page.evaluate(script, [status, {ONE: {"sharesDisk": shares_disk}}]) is is_green
