@@ -6,6 +6,6 @@ import { Copyable } from "./copy.js";
 /** `of` is a link or the S3 endpoint: `{ url, reach, others }`. */
 export const Address = ({ of, label }) =>
   [of, ...of.others].map(
-    ({ url, reach }) => html`<div key=${url}><${Copyable} text=${url} label=${label} />
+    ({ url, reach }) => html`<div><${Copyable} text=${url} label=${label} />
       <p class="hint">${t(`key.reach_${reach}`)}</p></div>`,
   );

@@ -31,7 +31,7 @@ export function ShareLinks({ bucket, reload }) {
         <span><strong>${targetOf(link)}</strong> ${link.kind !== "file" && html`<${Tag}>${t(`links.kind_${link.kind}`)}<//> `}
           ${link.suspended && html`<${Tag} kind="bad">${t("people.suspended")}<//> `}${link.hasPassword && html`<${Tag}>${t("links.password")}<//> `}${link.hasFile === false && html`<${Tag} kind="warn">${t("links.no_file")}<//>`}<br />
           ${link.kind === "upload" && html`<span class="small-text">${t("links.received", { size: bytes(link.receivedBytes), limit: bytes(link.limitBytes) })}</span><br />`}
-          <span class="soft small-text">${link.account && `${link.account} · `}${!bucket && `${link.bucket} · `}${t("links.expires", { when: dateTime(link.until) })} · …${link.url.slice(-6)}</span></span>
+          <span class="soft small-text">${link.account && `${link.account} · `}${!bucket && `${link.bucket} · `}${t("links.expires", { when: dateTime(link.until) })} · …${link.url.slice(-6)} ${t(`key.reach_${link.reach}`)}</span></span>
         <span class="row"><button class="button small" onClick=${() => withToast(() => copy(link.url))}>${t("links.copy")}</button>
           <button class="button small" onClick=${() => setRevoking(link)}>${t("links.revoke")}</button></span></li>`,
           )}</ul>`}<//>`}<//>

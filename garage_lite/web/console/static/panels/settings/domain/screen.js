@@ -47,7 +47,7 @@ function OwnProxy({ addresses: { proxyUrl, proxyIsVpn, configuredUrl }, reload }
   const { data } = useQuery(() => request("/api/endpoints"), [proxyUrl]);
   const found = !proxyUrl && data && [data, ...data.others].find(({ reach }) => reach === "vpn")?.url;
   const submit = async ({ url, vpn }) => {
-    await change("SetPublicEndpoint", { url, vpn: Boolean(vpn) });
+    await change("SetPublicEndpoint", { url, vpn: !!vpn });
     await reload();
     toast(t("saved"));
   };
