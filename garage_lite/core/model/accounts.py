@@ -224,13 +224,17 @@ class Account:
                 own = level if self._stored(new) else None
         return account._with_stored(place, own, stamp)
 
-    def with_moved_grant(self, bucket: BucketId, old: str, new: str, *, keep: bool) -> Account:
+    def with_moved_grant(
+        self, bucket: BucketId, old: str, new: str, limit: Level | None = None, *, keep: bool
+    ) -> Account:
         """Return the account with the level of the folder `old` in `new`, and with `keep` in both.
+        In `new`, it gets at most `limit`.
 
         The entries get the lowest timestamps that take effect, so a concurrent revocation wins.
         """
         source, target = f"{bucket.hex()}/{old}", f"{bucket.hex()}/{new}"
         level, account = self._stored(source), self
+        level = level if limit is None or limit.includes(level) else limit
         if level is not None and level.includes(self._stored(target)):
             account = self._with_stored(target, level, self._register(source).timestamp_us)
         return account if keep or level is None else account._with_stored(source, None, 0)

@@ -260,10 +260,14 @@ class Model:
         moved = self.moved.get((holder, old, new), {})
         return any(moved.get(each) != self.files[each] for each in self.below(new))
 
-    def settle(self, job: Job, before: Model, *, is_complete: bool) -> None:
+    def settle(
+        self, job: Job, before: Model, *, is_complete: bool, is_revoked: bool = False
+    ) -> None:
         """Bring grants and links to where the job has brought their files.
 
-        After a job that stopped, a grant whose files are under both names holds under both.
+        After a job that stopped, a grant whose files are under both names holds under both. No
+        grant gets more than the job's owner has at the new name, and nothing follows if that
+        owner's access `is_revoked` before the end.
         """
         if not is_complete and self.files == before.files:
             return
@@ -271,22 +275,23 @@ class Model:
         levels, gained = {**self.grants}, []
         for holder, old, fate in before.followers(job):
             new, link = job.new(old), self.links.get(holder)
-            has_arrived = bool(found(new))
+            has_arrived, fate = bool(found(new)), STAYS if is_revoked and fate == FOLLOWS else fate
             is_gone = (
                 (has_arrived or old.is_folder) if is_complete else has_arrived and not found(old)
             )
+            if not is_gone and job.is_rename and not before._is_merge(holder, old, new):
+                arrived = (each for each in self.below(new) if each not in before.files)
+                kept = before.moved.get((holder, old, new), {})
+                self.moved[holder, old, new] = kept | {one: self.files[one] for one in arrived}
             if link is not None:
                 if is_gone:
                     moved = link._replace(place=new if fate == FOLLOWS else old)
                     self.links[holder] = moved._replace(is_revoked=link.is_revoked or fate == ENDS)
-                elif job.is_rename and not before._is_merge(holder, old, new):
-                    arrived = (each for each in self.below(new) if each not in before.files)
-                    kept = before.moved.get((holder, old, new), {})
-                    self.moved[holder, old, new] = kept | {one: self.files[one] for one in arrived}
             elif (holder, old) in levels and fate != STAYS:
                 if is_gone:
                     del self.grants[holder, old]
                 if fate == FOLLOWS and (is_gone or has_arrived):
-                    gained.append(((holder, new), levels[holder, old]))
+                    level = min(levels[holder, old], before.level(job.who, new))
+                    gained.append(((holder, new), level))
         for grant, level in gained:
             self.grants[grant] = max(level, self.grants.get(grant, NONE))

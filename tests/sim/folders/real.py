@@ -189,7 +189,8 @@ class Real:
     async def progress(self) -> Progress:
         job = self.users[ADMIN].ask("GET", self._job)
         assert job["stop"] != "error", job
-        return Progress(job["files"], job["stop"] is None, job["failed"])
+        stays = any(each["fate"] == "stays" for each in job["access"])
+        return Progress(job["files"], job["stop"] is None, job["failed"], stays)
 
     async def finish(self) -> Progress:
         until(lambda: self.users[ADMIN].ask("GET", self._job, wait=1)["state"] != "running")

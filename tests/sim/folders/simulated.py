@@ -345,7 +345,8 @@ class Simulated:
 
     async def progress(self) -> Progress:
         _, found = self._record()
-        return Progress(found.done.files, found.stop is None, found.done.failed)
+        stays = any(fate == Fate.STAYS for fate, *_ in found.access)
+        return Progress(found.done.files, found.stop is None, found.done.failed, stays)
 
     async def finish(self) -> Progress:
         await until_async(lambda: not self._record()[1].is_active, SECONDS_MAX, pause=0.05)

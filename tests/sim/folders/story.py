@@ -53,6 +53,8 @@ class Progress(NamedTuple):
     is_complete: bool
     """Whether it ended without being stopped."""
     failed: int
+    has_left_access: bool
+    """Whether it reports a grant or link that has kept its old name."""
 
 
 def _plain(history: History) -> History:
@@ -350,7 +352,9 @@ class Story:
         for change in changes:
             may_stay = may_stop and not is_whole
             model.apply(_part_done(before, change, found, event) if may_stay else change)
-        model.settle(job, before, is_complete=is_whole)
+        # The revocation may have come after the job's end.
+        is_revoked = event == "revoke" and may_stop and ended.has_left_access
+        model.settle(job, before, is_complete=is_whole, is_revoked=is_revoked)
 
     async def _revoke_during(self, job: Job, after: Model) -> None:
         """Revoke what has the same name before and after the job, since it may have ended."""

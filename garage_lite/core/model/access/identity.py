@@ -15,7 +15,7 @@ from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import IDENTITY_CACHE_BYTES
 from garage_lite.core.model.access import actions
-from garage_lite.core.model.access.conditions import PREFIX, Condition, Facts
+from garage_lite.core.model.access.conditions import OF_USERS, PREFIX, Condition, Facts
 from garage_lite.core.model.access.identity_policy import ALL, for_bucket, parse_identity_policy
 from garage_lite.core.model.access.parser import parse_policy
 from garage_lite.core.model.access.settings import binding_policy, is_restricted
@@ -23,7 +23,7 @@ from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.variables import USER_ID, USERNAME
 from garage_lite.core.model.access.wildcard import Patterns, literal_start
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.model.accounts import Account, AccountGrant, Level
+from garage_lite.core.model.accounts import CREATOR, MOVING, Account, AccountGrant, Level
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 
 LEVEL_ACTIONS: Final = {
@@ -98,6 +98,10 @@ class Identity:
         self._policies[bucket.id] = bucket, policy
         return policy
 
+    def statements(self, bucket: Bucket) -> list[Statement]:
+        """Return the statements of its policy whose principal it is."""
+        return [s for s in self.policy(bucket).statements if (self.id in s.key_ids) != s.everyone]
+
     def permits(self, bucket: Bucket, action: str, key: str | None, facts: Facts) -> bool:
         """Decide one action, apart from a key's permissions and from ACLs."""
         policy = self.policy(bucket)
@@ -134,6 +138,14 @@ class Identity:
         """Return whether something in the bucket was given to this identity."""
         lists = (self._own(bucket), self._limit(self._names(bucket)))
         return all(each is None or _gives_something(each) for each in lists)
+
+    def may_empty_bin(self, bucket: Bucket) -> bool:
+        """Decide this for an account in the console. In its private space, writing is enough."""
+        assert self.account is not None
+        needed = Level.EDIT if bucket.documents.get(CREATOR) == self.id else Level.WRITE
+        level = self.account.level(bucket.id) or Level.READ
+        denied = (each.covered_actions for each in self.statements(bucket) if each.deny)
+        return level.includes(needed) and not any(actions.DELETE_VERSION in one for one in denied)
 
     def reach(self, find: _BucketsByStart, every: Collection[BucketId]) -> Collection[BucketId]:
         """Return the buckets that it may see, and possibly more, apart from those that it sees by a
@@ -216,6 +228,43 @@ class Identity:
             return () if policy is None else policy.statements
         # A key that the policy names would get more than its account.
         return [each for each in policy.statements if each.deny or not each.named_keys]
+
+
+def delegable(member: Account, bucket: Bucket, name: str) -> set[str]:
+    """Return the actions that a member can pass on for a file or folder. A grant or link has no
+    conditions and no exceptions, so an action counts only if the member has it without any."""
+    # A grant that is following a move must not vouch for itself. Without versioning, EDIT acts
+    # like WRITE, but a grant lasts beyond that.
+    moves = {setting: None for setting in member.settings.entries if setting.startswith(MOVING)}
+    bucket = replace(bucket, versioning=bucket.versioning.set(Versioning.ENABLED, 0))
+    allowed, denied = set[str](), set[str]()
+    for each in Identity(None, member.with_settings(0, **moves)).statements(bucket):
+        if each.deny:
+            denied |= each.covered_actions & _may_deny(each, name)
+        elif not (each.not_resource or each.everyone):
+            allowed |= each.actions & _always_allows(each, name)
+    return allowed - denied
+
+
+def _always_allows(allow: Statement, name: str) -> set[str]:
+    covers = name.startswith(allow.objects.prefixes) and not allow.conditions
+    lists = allow.on_bucket and all(
+        (test.operator, test.key) == ("StringLike", PREFIX)
+        and test.holds([name])
+        and all(value.endswith("*") for value in test.values)
+        for test in allow.conditions
+    )
+    return {*(actions.ON_OBJECTS if covers else ()), *(actions.LISTINGS if lists else ())}
+
+
+def _may_deny(deny: Statement, name: str) -> set[str]:
+    is_personal = any(test.key in (USERNAME, USER_ID, *OF_USERS) for test in deny.conditions)
+    if deny.everyone and not (deny.key_ids or deny.has_variables or is_personal):
+        return set()  # It binds whoever gets the grant or the link as well.
+    starts = [""] if deny.not_resource else deny.objects.literal_starts
+    overlaps = any(name.startswith(start) or start.startswith(name) for start in starts)
+    lists = deny.on_bucket != deny.not_resource
+    return {*(actions.ON_OBJECTS if overlaps else ()), *(actions.LISTINGS if lists else ())}
 
 
 def _resource_starts(resources: Patterns) -> Iterator[str]:

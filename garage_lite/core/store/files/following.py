@@ -11,6 +11,9 @@ its name at the end, and meanwhile shows the files that have not moved yet.
 
 A grant or folder link never follows into a folder that has files, unless someone who could have
 given that access agrees. Nothing follows into another bucket.
+
+A member's move gives nobody more at the new name than that member has there at the time of each
+step. A grant that must be lowered for this gets the new name only at the end, like a link.
 """
 
 from __future__ import annotations
@@ -23,17 +26,25 @@ from functools import partial
 from typing import NamedTuple
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
-from garage_lite.core.errors import NoSuchAccount
+from garage_lite.core.errors import NoSuchAccount, NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.limits import ACCOUNT_BYTES_MAX
-from garage_lite.core.model.accounts import MOVING, Account, AccountGrant
+from garage_lite.core.model.access.actions import LISTINGS, ON_OBJECTS
+from garage_lite.core.model.access.identity import LEVEL_ACTIONS, delegable
+from garage_lite.core.model.accounts import MOVING, Account, AccountGrant, Level
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.accounts import Accounts
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.continuing import StoppedRenames, note_of
 from garage_lite.core.store.files.selection import Selection, overlap
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.share_links import LinkKind, ShareLink, ShareLinks, bucket_links
+from garage_lite.core.store.share_links import (
+    LINK_ACTIONS,
+    LinkKind,
+    ShareLink,
+    ShareLinks,
+    bucket_links,
+)
 from garage_lite.core.wire.features import Feature
 
 
@@ -43,6 +54,8 @@ class Fate(StrEnum):
     STAYS = "stays"
     BOTH = "both"
     """Only an outcome: files are under both names, and so is the grant."""
+    LOWERED = "lowered"
+    """Only an outcome: the grant has followed, with a lower level."""
 
 
 class Doubt(StrEnum):
@@ -73,6 +86,8 @@ class Follower:
 class Plan:
     fates: dict[Follower, Fate] = field(default_factory=dict)
     doubts: dict[Follower, Doubt] = field(default_factory=dict)
+    lowered: dict[Follower, Level] = field(default_factory=dict)
+    """The grants that follow with a lower level, which is the member's own there."""
     undecided: list[Follower] = field(default_factory=list)
     """Those that keep the move from starting."""
     may_decide: bool = True
@@ -81,7 +96,7 @@ class Plan:
     is_continued: bool = False
     """Whether all that the new folders have is from a rename of the same ones that was stopped."""
     unmerged: list[str] = field(default_factory=list)
-    """The notes (continuing.py) of the folders and links that meet no other files."""
+    """The notes (continuing.py) of the folders, grants and links that meet no other files."""
 
     def pack(self) -> dict[str, str]:
         """Return the fates by name. The empty name stands for those that are created later."""
@@ -132,12 +147,30 @@ class Following:
             isinstance(holder, ShareLink) and holder.account == self._member
         )
 
-    async def plan(
-        self, choice: Fate | None, may_share: Callable[[bytes], bool], stopped: StoppedRenames
-    ) -> Plan:
+    def _limits(self, followers: list[Follower]) -> dict[Follower, Level | None]:
+        """Return those that would give more at the new name than the moving member has there now,
+        each with the highest level that it can have, or None if it can't follow."""
+        found: dict[Follower, Level | None] = {}
+        needs = {level: LEVEL_ACTIONS[level] & (ON_OBJECTS | LISTINGS) for level in Level}
+        if not self._sharing.features.may_store(Feature.EXTENDED_GRANTS):
+            del needs[Level.EDIT]
+        member = self._catalog.account(self._member)
+        for each in followers if self._member else ():
+            held = set[str]()
+            if member is not None and member.is_active:
+                with suppress(NoSuchBucket):  # Nobody has a right in a deleted bucket.
+                    held = delegable(member, self._catalog.bucket_by_id(self._target), each.new)
+            if isinstance(holder := each.holder, ShareLink):
+                found |= {} if held.issuperset(LINK_ACTIONS[holder.kind]) else {each: None}
+                continue
+            limit = next((level for level in reversed(needs) if needs[level] <= held), None)
+            if limit is None or not limit.includes(holder.level(self._source, each.old)):
+                found[each] = limit
+        return found
+
+    async def plan(self, choice: Fate | None, stopped: StoppedRenames) -> Plan:
         """Decide without changing anything. `choice` is the user's for those that would open
-        existing files, and any choice accepts the end of those that can't follow. `may_share` says
-        whether the user has full use of a folder at the destination."""
+        existing files, and any choice accepts the end of those that can't follow."""
         plan, followers = Plan(), list(self.followers())
         is_occupied = _cached(partial(self._has_entries, self._target))
         for item in self._chosen.items:
@@ -152,14 +185,15 @@ class Following:
                 plan.unmerged.append(note_of(self._source, old, new, link))
         unmerged, folders = set(plan.unmerged), (i for i in self._chosen.items if i.is_folder)
         plan.is_continued = all(note_of(self._source, *item) in unmerged for item in folders)
-        unsupported = self._unsupported(followers)
+        unsupported, limits = self._unsupported(followers), self._limits(followers)
+        plan.lowered = {each: level for each, level in limits.items() if level}
         for each in followers:
             new = each.new.encode()
             is_continued = note_of(self._source, each.old.encode(), new, each.holder.id) in unmerged
             may_open = plan.is_merge and not is_continued and self._opens_folder(each)
             if each in unsupported:
                 plan.doubts[each] = Doubt.UNSUPPORTED
-            elif new.endswith(b"/") and not may_share(new):
+            elif each in limits and each not in plan.lowered:
                 plan.doubts[each] = Doubt.BEYOND_RIGHTS
             elif may_open and await is_occupied(new):
                 plan.doubts[each] = Doubt.MERGE
@@ -173,11 +207,12 @@ class Following:
         return plan
 
     def _folders(self) -> Iterator[tuple[bytes, bytes, str]]:
-        """Yield both names of each renamed folder, and of each folder link with its id."""
+        """Yield both names of each renamed folder, and of each grant and folder link with the id of
+        its holder."""
         if self._source == self._target:
             yield from ((*item, "") for item in self._chosen.items if item.is_folder)
             for each in self.followers():
-                if isinstance(each.holder, ShareLink) and each.holder.kind == LinkKind.FOLDER:
+                if isinstance(each.holder, Account) or each.holder.kind == LinkKind.FOLDER:
                     yield each.old.encode(), each.new.encode(), each.holder.id
 
     def notes(self) -> set[str]:
@@ -259,14 +294,16 @@ class Following:
         return others + [[top + each.old, top + each.new] for each in following] or None
 
     async def begin(self, fates: Mapping[str, str]) -> None:
-        """Open the new names to the grants that follow."""
+        """Open the new names to the grants that follow with their whole level, and to no others."""
         following = [each for each in self.followers() if fates.get(each.name) == Fate.FOLLOWS]
+        limits = self._limits(following)
 
         def begun(own: list[Follower], now: Account, stamp: int) -> Account:
             return now.with_settings(stamp, **{self._setting: self._pairs(now, own)})
 
         for account in self._catalog.accounts():
-            if own := [each for each in following if each.holder.id == account.id]:
+            own = [e for e in following if e.holder.id == account.id and e not in limits]
+            if self._pairs(account, own) != account.settings.get(self._setting):
                 await self._change(account, partial(begun, own))
 
     async def settle(self, fates: Mapping[str, str], *, is_complete: bool) -> dict[Follower, Fate]:
@@ -279,10 +316,13 @@ class Following:
         has_arrived = _cached(partial(self._exists, self._target, is_rename))
         followers = list(self.followers())
         unsupported = self._unsupported([each for each in followers if each.name not in fates])
+        limits = self._limits(followers)
         for each in followers:
             fate = Fate(fates.get(each.name, fates[""]))
             if each.name not in fates and (each in unsupported or not is_rename):
                 fate = Fate.STAYS
+            if fate is Fate.FOLLOWS and each in limits:
+                fate = Fate.LOWERED if limits[each] else Fate.STAYS
             left, arrived = await is_left(each.old.encode()), await has_arrived(each.new.encode())
             outcomes[each] = _outcome(each, fate, left, arrived, is_complete=is_complete)
         await self._settle_links(outcomes)
@@ -293,8 +333,8 @@ class Following:
                 if (outcome := outcomes[each]) is Fate.ENDS:
                     now = now.with_level(self._source, each.old, None, stamp)
                 else:
-                    keep = outcome is Fate.BOTH
-                    now = now.with_moved_grant(self._source, each.old, each.new, keep=keep)
+                    keep, limit = outcome is Fate.BOTH, limits.get(each)
+                    now = now.with_moved_grant(self._source, each.old, each.new, limit, keep=keep)
             return _without_ended_moves(now, stamp)
 
         changing = [each for each, outcome in outcomes.items() if outcome is not Fate.STAYS]
@@ -369,7 +409,7 @@ def _outcome(each: Follower, fate: Fate, left: bool, arrived: bool, *, is_comple
     """`left` and `arrived` say whether files are under its old and its new name."""
     if not left and (arrived or (is_complete and each.old.endswith("/"))):
         return fate
-    if fate is Fate.FOLLOWS and arrived and isinstance(each.holder, Account):
+    if fate in (Fate.FOLLOWS, Fate.LOWERED) and arrived and isinstance(each.holder, Account):
         return Fate.BOTH
     is_folder_link = isinstance(each.holder, ShareLink) and each.old.endswith("/")
     return fate if is_folder_link and arrived and is_complete else Fate.STAYS

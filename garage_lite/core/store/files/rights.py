@@ -289,10 +289,8 @@ class Rights:
         return any(action in each.covered_actions for each in self._denials())
 
     def _denials(self) -> list[Statement]:
-        statements = (
-            () if (member := self._member) is None else member.policy(self.bucket).statements
-        )
-        return [s for s in statements if s.deny and (self.principal.id in s.key_ids) != s.everyone]
+        statements = () if (member := self._member) is None else member.statements(self.bucket)
+        return [each for each in statements if each.deny]
 
     @property
     def _member(self) -> Identity | None:

@@ -27,7 +27,6 @@ from garage_lite.core.errors import (
     QuotaExceeded,
     Unavailable,
 )
-from garage_lite.core.model.access.actions import DELETE_OBJECT, GET_OBJECT, PUT_OBJECT
 from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
 from garage_lite.core.store.files.following import Fate, Following, Plan, end_moves
@@ -98,10 +97,16 @@ class Run:
     def task(self) -> Task:
         return TASKS[self._request.kind](self._services, self.record)
 
-    def _following(self, member: str = "") -> Following:
+    @property
+    def _member(self) -> str:
+        """The id of the job's owner, or the empty text while that is an administrator."""
+        account = self._catalog.account(self.record.owner)
+        return "" if account and account.is_active and account.is_admin else self.record.owner
+
+    def _following(self) -> Following:
         request = self._request
         buckets = request.source, request.target
-        return Following(self._services.sharing, *buckets, request.chosen, member)
+        return Following(self._services.sharing, *buckets, request.chosen, self._member)
 
     def _stopped(self, *, is_preview: bool) -> StoppedRenames:
         settings = SharedSettings(self._services.storage.tables, self._catalog)
@@ -136,16 +141,7 @@ class Run:
     async def plan(self, stopped: StoppedRenames | None = None) -> Plan:
         """Decide what a move does with grants and links."""
         stopped = stopped or self._stopped(is_preview=True)
-        rights = self.task.target.rights
-
-        def may_share(folder: bytes) -> bool:
-            actions = (GET_OBJECT, PUT_OBJECT, DELETE_OBJECT)
-            return rights.may_list(folder, deep=True) and all(
-                rights.may(a, folder) for a in actions
-            )
-
-        member = "" if rights.is_administrator else self.record.owner
-        return await self._following(member).plan(self._request.access, may_share, stopped)
+        return await self._following().plan(self._request.access, stopped)
 
     async def left_behind(self, plan: Plan) -> LeftBehind | None:
         """Say what becomes of the versions that a checked move does not take along, if any."""
@@ -228,6 +224,8 @@ class Run:
 
     async def _page(self) -> tuple[list[Entry], Position]:
         at = self.record.position
+        if self.record.fates and self._member:  # The member's rights may have been lowered.
+            await self._following().begin(self.record.fates)
         await self.task.authorize(self._request.chosen.items[at.item])
         return await self.task.page(at)
 
@@ -266,7 +264,7 @@ class Run:
                 # Another node may have finished the move, and these are then a later folder's.
                 self._keeps_all, record.fates[""] = True, Fate.STAYS
         if Fate.FOLLOWS in record.fates.values():
-            await self._step(partial(self._following().begin, record.fates))
+            await self._step(lambda: self._following().begin(record.fates))
         is_rename = request.kind is Kind.MOVE and request.source == request.target
         repeats = is_rename and any(item.is_folder for item in request.chosen.items)
         while True:
@@ -389,8 +387,9 @@ class Run:
         # Saved first, so that no restart moves the files of a later folder with the old name.
         await self._enter(Phase.SETTLING)
         outdated = self._following().notes()
-        settle = partial(self._following().settle, record.fates, is_complete=record.stop is None)
-        outcomes = await self._step(settle)
+        outcomes = await self._step(
+            lambda: self._following().settle(record.fates, is_complete=record.stop is None)
+        )
         others = ((each, fate) for each, fate in outcomes.items() if fate is not Fate.FOLLOWS)
         named = dict.fromkeys((fate, *party_of(each.holder)) for each, fate in others)
         record.access = [list(each) for each in named][:NAMED_MAX]
