@@ -256,6 +256,8 @@ SELECTION: Final = (
     "tests/sim/cases/test_missed_collections.py",
     "tests/sim/cases/test_absences.py::test_a_full_box_is_named_as_the_obstacle_of_a_removal",
     "tests/sim/test_folders.py::test_a_resumed_job_copies_no_file_twice[plain-family-move]",
+    "tests/core/workers/folders/test_member_moves.py::test_a_job_goes_by_the_present_rights",
+    "tests/web/console/test_devices.py::test_rclone_copies_with_its_default_settings",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
     "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
     "tests/sim/cases/test_space.py::test_a_limit_refuses_writes_until_objects_are_deleted",

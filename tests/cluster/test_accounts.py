@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster.processes import process_cluster
 from tests.process import Key
-from tests.web.console.visitor import PASSWORD, Visitor, link_status, new_member
+from tests.web.console.visitor import PASSWORD, Visitor, link_status, new_member, with_space
 
 
 def test_disabling_ends_logins_keys_and_links_also_on_a_node_that_was_down(tmp_path, monkeypatch):
@@ -136,3 +136,30 @@ def test_logging_out_other_devices_reaches_every_node_also_one_that_was_down(tmp
         assert [each.status for each in (ann, *phones)] == [200, 401, 401, 401]
         second.cli("account", "log-out", "ann")
         assert ann.status == 401
+
+
+def test_a_bin_is_emptied_and_a_lost_device_is_shut_out_with_a_node_down(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with process_cluster(tmp_path, count=3) as cluster:
+        cluster.start()
+        first, second, third = cluster.nodes
+        laptop, bucket = with_space(first, "ann", quota=8000)
+        files, phones = f"/api/objects/{bucket}", [Visitor(second), Visitor(third)]
+        assert {each.log_in("ann").status for each in phones} == {303}
+        key = laptop.ask("POST", "/api/devices", {"name": "Phone"})
+
+        def s3(node, method, name, **options):
+            with node.s3_client(Key.of(key)) as client:
+                return client.call(method, "ann-private", f"Phone/{name}", **options).status
+
+        assert s3(third, "PUT", "kept", body=b"x") == s3(third, "PUT", "a", body=bytes(5000)) == 200
+        assert s3(second, "DELETE", "a") == 204
+        third.kill()
+        assert laptop.ask("POST", f"{files}/bin/empty", {"password": PASSWORD})["bytes"] == 5000
+        cluster.until(lambda: s3(second, "PUT", "b", body=bytes(5000)) == 200)
+        laptop.ask("POST", "/api/devices/lost", {"accessKeyId": key["accessKeyId"]})
+        assert (phones[0].status, s3(second, "GET", "kept")) == (401, 403)
+        third.start()
+        cluster.until(lambda: third.connections() == 2)
+        assert (phones[1].status, s3(third, "GET", "kept")) == (401, 403)
+        assert laptop.call("GET", f"{files}/content", key="Phone/kept").body == b"x"

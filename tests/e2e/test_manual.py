@@ -111,15 +111,14 @@ def store_and_share(page):
 
 def make_a_key(page):
     go_to(page, "Devices")
-    press(page, "New access key")
+    follow(page, "Connect a device")
     dialog = page.get_by_role("dialog")
-    type_into(dialog, "Name", "Anna's phone")
-    dialog.get_by_label("Bucket", exact=True).select_option(label="family")
-    dialog.get_by_label("Permissions").select_option(label="Read and write")
+    type_into(dialog, "Name", "My phone")
+    expect(dialog.get_by_label("Make its folder in")).to_have_value("family/")
     shoot(page, "key")
     press(dialog, "Create")
-    expect(dialog.get_by_text("Endpoint", exact=True)).to_be_visible()
-    press(dialog, "Done")
+    see(page, "My phone")
+    expect(page.get_by_text("Endpoint", exact=True)).to_be_visible()
 
 
 def add_a_person(page):

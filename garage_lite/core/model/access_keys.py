@@ -9,6 +9,8 @@ from garage_lite.core.codec import Migration, decode, encode, row_decoder
 from garage_lite.core.crdt import Lww, LwwMap
 
 TAG = 1
+DEVICE: Final = "GarageLiteDevice"
+"""The `Id` of a device's policy. That policy is the only record of the device and its folder."""
 _WITH_IDENTITY: Final = 2
 _NO_POLICY: Final[Lww[str | None]] = Lww(0, None)
 _MIGRATIONS: Final[dict[int, Migration]] = {TAG: lambda fields: [*fields, "", _NO_POLICY.pack()]}
@@ -33,6 +35,10 @@ class AccessKey:
     """The id of the account whose rights the key has. Such a key has no permissions of its own."""
     policy: Lww[str | None] = _NO_POLICY
     """The text of its identity policy."""
+
+    @property
+    def is_device(self) -> bool:
+        return f'"{DEVICE}"' in (self.policy.value or "")
 
     def aliases_by_bucket(self) -> dict[str, list[str]]:
         """Return the local aliases by the id of their bucket, in hex."""

@@ -20,6 +20,7 @@ from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, thumbnail_of
 from garage_lite.core.model.rowkeys import TABLE_AT, TIMESTAMP_BYTES, Table, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
+from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
 
 FREE_METADATA_BYTES: Final = MIB
@@ -223,17 +224,17 @@ def check_total(
         raise error
 
 
-def account_advice(bucket: Bucket, *, may_remove_versions: bool) -> str:
+def account_advice(bucket: Bucket, *, may_empty_bin: bool) -> str:
     """Say how an account that has used up its quota gets room in one of its buckets."""
     if not (kept := _on_deleting(bucket)):
         return "Delete some files, or ask the administrator for more space."
-    if may_remove_versions:
-        remedy = (
-            "Delete some versions permanently in the console, or ask the administrator for more"
-            " space."
+    if may_empty_bin:
+        return coded(
+            "quota.empty_bin",
+            "{why} To get room now, open Deleted files in the console and press Empty the bin.",
+            why=kept[0],
         )
-    else:
-        remedy = "To get room now, ask the administrator to remove old versions or for more space."
+    remedy = "To get room now, ask the administrator to remove old versions or for more space."
     return " ".join([*kept, remedy])
 
 

@@ -17,10 +17,12 @@ from garage_lite.core.store.files import folder_names
 from garage_lite.core.store.files.folder_names import FolderNames
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.wire.features import Feature
+from garage_lite.web.server_messages import translate_message
 from tests.web.admin.versioned_bucket import Versioned
 
 nfd = partial(unicodedata.normalize, "NFD")
 EMOJI = "👨\u200d👩\u200d👧"
+KEEPS_VERSIONS = '{"Statement": {"Effect": "Deny", "Action": "s3:DeleteObjectV*", "Resource": "*"}}'
 
 
 class Family(Versioned):
@@ -188,18 +190,25 @@ async def test_a_person_and_their_space_are_made_together_or_not_at_all(family):
 
 
 @pytest.mark.parametrize(
-    ("may_remove", "remedy"),
-    [(False, "To get room now, ask the administrator"), (True, "Delete some versions permanently")],
+    ("may_remove", "policy", "remedy"),
+    [
+        (False, "", "To get room now, open Deleted files"),
+        (True, "", "To get room now, open Deleted files"),
+        (True, KEEPS_VERSIONS, "To get room now, ask the administrator"),
+    ],
 )
-async def test_a_full_space_says_what_its_owner_can_do(family, may_remove, remedy):
+async def test_a_full_space_says_what_its_owner_can_do(family, may_remove, policy, remedy):
     fields = {"globalAlias": "bobs", "permanentDelete": may_remove}
-    made = await family.do("CreateAccount", {"name": "bob", "quota": 5, "space": fields})
+    person = {"name": "bob", "quota": 5, "space": fields, "policy": policy}
+    made = await family.do("CreateAccount", person)
     space = Versioned(family.lone, made["grants"][0]["bucketId"])
     with pytest.raises(AccountQuotaExceeded) as refused:
         await space.put(b"a", b"123456")
     advice = refused.value.advice
     assert advice.startswith(f"Deleted files and old versions still count for 30 days. {remedy}")
     assert refused.value.message.endswith(advice)
+    assert translate_message("fr", advice).count("Pour avoir de la place") == 1
+    assert "comptent encore" in translate_message("fr", advice)
 
 
 async def test_a_space_that_loses_its_host_name_leaves_no_account(family, monkeypatch):

@@ -25,6 +25,7 @@ PERSONAL = """
     POST:/api/objects/{bucket}/folders/find
     GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
     GET:/api/search GET:/api/links DELETE:/api/links/{link}
+    GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
 """
 READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/links"""

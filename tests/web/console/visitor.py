@@ -7,7 +7,9 @@ from contextlib import closing
 from urllib.parse import quote, urlencode, urlsplit
 
 from garage_lite.web.console.auth.second_factor import code_at
+from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Answer
+from tests.process import Key
 
 PASSWORD = "four quiet rivers l'été"
 
@@ -82,3 +84,15 @@ def link_status(node, link):
     with closing(http.client.HTTPConnection(host, timeout=60)) as connection:
         connection.request("GET", urlsplit(link["url"]).path)
         return connection.getresponse().status
+
+
+def with_space(node, name, quota=10**8):
+    """Create a member as the console does. Return its client and its private space's id."""
+    space = {"globalAlias": f"{name}-private", "permanentDelete": False}
+    visitor = new_member(node, name, quota=quota, space=space)
+    return visitor, visitor.ask("GET", "/v2/ListBuckets")[0]["id"]
+
+
+def boto_for(node, key):
+    """Return an S3 client for a key as CreateKey describes it."""
+    return boto_client(Site(node.endpoint, Key.of(key)))

@@ -19,9 +19,10 @@ from garage_lite.core.model.access.actions import (
     ON_OBJECTS,
     WRITES,
 )
-from garage_lite.core.model.access.grants import Grant, Members, statements_of
+from garage_lite.core.model.access.grants import Access, Grant, Members, statements_of
 from garage_lite.core.model.access.parser import ARN, key_id_of
 from garage_lite.core.model.access.settings import compiled, policy_of
+from garage_lite.core.model.access_keys import DEVICE
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.compatibility import ANONYMOUS_POLICY
 
@@ -157,6 +158,16 @@ def without_permanent_deletion(text: str | None, *, narrows: bool) -> str | None
     rest = [{"Effect": "Allow", "Action": "s3:*", **everything}] * (narrows and text is None)
     denial = {"Sid": "KeepVersions", "Effect": "Deny", "Action": sorted(DESTROY_HISTORY)}
     return edit_statements(text, lambda found: [*found, *rest, denial | everything])
+
+
+def device_policy(bucket_name: str, folder: str) -> str:
+    """Return the identity policy of a device's key: one folder, without permanent deletion."""
+    statements = [
+        {name: value for name, value in each.items() if name not in ("Sid", "Principal")}
+        for each in statements_of(Grant("", Access.EDIT, folder), bucket_name)
+    ]
+    document = {"Version": "2012-10-17", "Id": DEVICE, "Statement": statements}
+    return json.dumps(document, ensure_ascii=False, indent=2)
 
 
 def _load(text: str) -> dict[str, Any]:

@@ -26,6 +26,7 @@ from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.lifecycle import noncurrent_days
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.following import Fate, Follower, Plan, Sharing
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights
@@ -80,6 +81,16 @@ def party_of(holder: Account | ShareLink) -> Party:
     if isinstance(holder, Account):
         return Party("account", holder.name, holder.id)
     return Party("link", holder.key, holder.account, holder.id)
+
+
+def devices_at(catalog: CatalogCache, bucket: Bucket, chosen: Selection) -> list[str]:
+    """Return the names of the devices whose folders are selected, or are in a selected one."""
+    return [
+        key.name.value
+        for key in catalog.access_keys()
+        if key.is_device
+        if any(chosen.item_of(each.encode()) for each in Identity(key, None).folders(bucket))
+    ]
 
 
 def _facts(name: str | None) -> Facts:
@@ -143,7 +154,7 @@ class Comparison:
         ]
         readers = await self._compare(samples, found)
         for each, fate in self._fates.items():
-            if self._plan is not None and each in self._plan.doubts:
+            if self._plan is not None and (each in self._plan.doubts or each in self._plan.lowered):
                 continue  # The plan names it, with the reason.
             if fate is not Fate.FOLLOWS and party_of(each.holder) in readers:
                 continue
@@ -256,9 +267,11 @@ class Comparison:
                 yield party_of(link), partial(self._of_link, link), partial(self._of_link, link)
 
     def _followed(self, account: Account) -> Account:
+        lowered = {} if self._plan is None else self._plan.lowered
         for each, fate in self._fates.items():
             if fate is Fate.FOLLOWS and each.holder.id == account.id:
-                account = account.with_moved_grant(self._source.id, each.old, each.new, keep=False)
+                names, limit = (each.old, each.new), lowered.get(each)
+                account = account.with_moved_grant(self._source.id, *names, limit, keep=False)
             elif fate is Fate.ENDS and each.holder.id == account.id:
                 account = account.with_level(self._source.id, each.old, None, _LATEST)
         return account
@@ -282,7 +295,8 @@ class Comparison:
 
         def of(bucket: Bucket, names: Sequence[tuple[str, str]], is_target: bool) -> list[Mention]:
             compared = [(name, other if is_same else None) for name, other in names]
-            return mentions(bucket, accounts, keys, compared, is_of_target=is_target)
+            named = [key for key in keys if is_target or not key.is_device]  # See `devices_at`.
+            return mentions(bucket, accounts, named, compared, is_of_target=is_target)
 
         old = of(self._source, pairs, False) if self._plan else []
         return old + of(self._target, [(new, name) for name, new in pairs], True)

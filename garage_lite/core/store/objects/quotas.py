@@ -18,7 +18,6 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import QuotaExceeded, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.model.access.actions import DELETE_VERSION
 from garage_lite.core.model.accounts import CREATOR, Account, row_name
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
@@ -286,7 +285,5 @@ class _MeteredBody:
 def _advice(account: Account, bucket: Bucket) -> str:
     from garage_lite.core.model.access.identity import Identity  # Most nodes never need it.
 
-    may = account.is_admin or Identity(None, account).permits(
-        bucket, DELETE_VERSION, "", lambda name: None
-    )
-    return account_advice(bucket, may_remove_versions=may)
+    may = account.is_admin or Identity(None, account).may_empty_bin(bucket)
+    return account_advice(bucket, may_empty_bin=may)

@@ -2,6 +2,7 @@
 
 In this order, an interruption never makes an overwritten or deleted version current again. Locks
 are never bypassed. A delete marker stays while it hides a version that could not be removed.
+Emptying only the bin takes the same steps, but removes a version only while its file is deleted.
 """
 
 from __future__ import annotations
@@ -10,16 +11,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
-from garage_lite.core.errors import CallerError, NoSuchUpload
+from garage_lite.core.errors import CallerError, NoSuchUpload, PreconditionFailed
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
@@ -29,6 +32,8 @@ STEP_VERSIONS: Final = 256
 STEP_UPLOADS: Final = 32
 EXAMPLES_MAX: Final = 10
 """Maximum kept versions that a report names."""
+Extent = Literal["all", "bin", "history"]
+"""The history is the bin and the old versions of the other files."""
 
 
 class Phase(StrEnum):
@@ -92,19 +97,19 @@ class Emptying:
         self._buckets, self._bucket = buckets, bucket
         self.report = EmptyingReport()
 
-    async def step(self, at: EmptyingPosition) -> EmptyingPosition | None:
+    async def step(self, at: EmptyingPosition, extent: Extent = "all") -> EmptyingPosition | None:
         """Do one step. Return the next position, or None at the end of the bucket."""
         if at.phase is Phase.UPLOADS:
-            if await self._abort_uploads():
+            if extent == "all" and await self._abort_uploads():
                 return at
             is_versioned = self._bucket.versioning.value != Versioning.OFF
             return EmptyingPosition(Phase.OLD if is_versioned else Phase.CURRENT)
         page = await page_after(self._listing, self._bucket.id, at.marker, limit=STEP_VERSIONS)
         if at.phase is Phase.OLD:
-            await self._remove([entry for entry in page.entries if not entry.is_latest])
+            await self._remove([entry for entry in page.entries if not entry.is_latest], extent)
             return at._replace(marker=page.next) if page.next else EmptyingPosition(Phase.CURRENT)
         current, following = plan_current(page)
-        await self._remove(current)
+        await self._remove([one for one in current if one.is_marker or extent == "all"], extent)
         return None if following is None else at._replace(marker=following)
 
     async def _abort_uploads(self) -> bool:
@@ -121,10 +126,18 @@ class Emptying:
         self.report.uploads += aborted
         return len(found) == STEP_UPLOADS and aborted > 0
 
-    async def _remove(self, entries: Sequence[VersionEntry]) -> None:
+    def _deletion(self, entry: VersionEntry, extent: Extent) -> DeleteKey:
+        """Unless versioning is enabled, a new file may have taken over the id "null" by now."""
+        is_enabled = self._bucket.versioning.value == Versioning.ENABLED
+        is_old = extent == "history" and (is_enabled or entry.version_id != NULL_VERSION_ID)
+        condition = None if is_old or extent == "all" else WriteCondition(if_none_match=ANY)
+        return DeleteKey(entry.key, entry.version_id, condition)
+
+    async def _remove(self, entries: Sequence[VersionEntry], extent: Extent) -> None:
         if not entries:
             return
-        wanted = [DeleteKey(entry.key, entry.version_id) for entry in entries]
+        wanted = [self._deletion(entry, extent) for entry in entries]
         results = await self._objects.delete_many(self._bucket, wanted)
         for entry, result in zip(entries, results, strict=True):
-            self.report.add(entry, result if isinstance(result, CallerError) else None)
+            if not isinstance(result, PreconditionFailed):  # Its file is not in the bin.
+                self.report.add(entry, result if isinstance(result, CallerError) else None)

@@ -6,13 +6,13 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
-from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
 from garage_lite.core.store.files.indexed import indexed_usage
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Phase
+from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Extent, Phase
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
@@ -96,13 +96,19 @@ async def get_usage(
 )
 async def empty_bucket(context: AdminContext, request: EmptyBucketRequest) -> EmptyBucketResponse:
     bucket = existing_bucket(context, request["bucketId"])
-    marker, phase = parse_cursor(request.get("after"), "|".join(Phase))
+    return await empty_some(context, bucket, request.get("after"), "all")
+
+
+async def empty_some(
+    context: AdminContext, bucket: Bucket, after: str | None, extent: Extent
+) -> EmptyBucketResponse:
+    marker, phase = parse_cursor(after, "|".join(Phase))
     listing = Listing(context.storage.tables)
     emptying = Emptying(context.buckets, listing, Objects(context.storage), context.uploads, bucket)
     at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
     steps, until_us = 0, context.clock.monotonic_us() + EMPTYING_US
     while at is not None and steps < EMPTYING_STEPS_MAX:
-        at, steps = await emptying.step(at), steps + 1
+        at, steps = await emptying.step(at, extent), steps + 1
         if context.clock.monotonic_us() >= until_us:
             break
     is_empty = at is None and not (

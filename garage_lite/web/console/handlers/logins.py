@@ -51,7 +51,7 @@ async def list_sessions(ctx: RequestContext) -> web.StreamResponse:
 async def end_session(ctx: RequestContext) -> web.StreamResponse:
     wanted = ctx.path_params["id"]
     if wanted == "all":
-        await _end_others(ctx)
+        await end_other_logins(ctx)
     elif any(each.id == wanted for each in _own_sessions(ctx)):
         await ctx.console.account.end_session(wanted)
     else:
@@ -59,7 +59,7 @@ async def end_session(ctx: RequestContext) -> web.StreamResponse:
     return as_json({})
 
 
-async def _end_others(ctx: RequestContext) -> None:
+async def end_other_logins(ctx: RequestContext) -> None:
     """Expired sessions are ended too, because a clock that goes back would make them valid."""
     own = ctx.session
     assert own is not None

@@ -164,6 +164,7 @@ def _for_member(
     # The console calls such a bucket "My files". A name that someone has chosen is shown as it is.
     is_unnamed = any(name.endswith("private") for name in full["globalAliases"])
     own["hasDefaultName"] = is_unnamed and bucket.documents.get(CREATOR) == ctx.account_id
+    own["emptiesBin"] = rights.catalog.identity(ctx.account_id).may_empty_bin(bucket)
     shown = {name: full.get(name) for name in names if name in full}
     if conflicts := full.get("websiteConflicts"):
         shown["websiteConflicts"] = [each | {"heldBy": None} for each in conflicts]

@@ -27,7 +27,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.store.files.bin import BinSelection
-from garage_lite.core.store.files.effects import Comparison, Party, party_of
+from garage_lite.core.store.files.effects import Comparison, Party, devices_at, party_of
 from garage_lite.core.store.files.following import Fate, Plan
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
@@ -231,6 +231,9 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
         return as_json({"refusal": refusal})
     is_whole, total = await run.preview(PREVIEW_US), run.record.total
     shown = {"complete": is_whole, "files": total.files, "bytes": total.size} | _problems(total)
+    devices = devices_at(ctx.node.s3.catalog, run.task.files.bucket, asked.chosen)
+    removes = asked.kind in (Kind.MOVE, Kind.DELETE)
+    shown["devices"] = [{"kind": "device", "name": name} for name in devices[:NAMED_MAX] if removes]
     if not asked.has_targets:
         return as_json(shown | {"stays": _parties(ctx, run.shared_with())})
     buckets = run.task.files.bucket, run.task.target.bucket
@@ -249,6 +252,7 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
             "gainsWriting": _parties(ctx, found.gains_writing),
             "losesWriting": _parties(ctx, found.loses_writing),
             "stays": _parties(ctx, staying),
+            "lowered": _parties(ctx, [party_of(each.holder) for each in plan.lowered]),
             "partlyCompared": found.is_partial,
             "merges": plan.is_merge and not (plan.is_continued or asked.chosen.is_contents),
             "overQuota": run.record.stop is Stop.QUOTA,

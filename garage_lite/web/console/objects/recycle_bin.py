@@ -1,4 +1,4 @@
-"""Lists the bin of a folder, one stretch at a time. The browser merges the stretches."""
+"""Lists the bin of a folder, one stretch at a time, and empties the bin of a bucket."""
 
 from __future__ import annotations
 
@@ -8,10 +8,12 @@ from aiohttp import web
 
 from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
+from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion
-from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
+from garage_lite.web.admin.handlers.versioning import empty_some, format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.objects.request import folder_from, object_handler, requested_files
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 
@@ -53,6 +55,17 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
     )
 
 
+async def empty(ctx: RequestContext) -> web.StreamResponse:
+    """Like EmptyBucket, for the deleted files and with `history` for all old versions. It needs the
+    `password`, so that neither a key nor a browser that is left open can do it."""
+    bucket, fields = (await requested_files(ctx)).bucket, await ctx.json()
+    if ctx.is_member and not ctx.node.s3.catalog.identity(ctx.account_id).may_empty_bin(bucket):
+        raise not_yours()
+    await require_password(ctx, str(fields.get("password", "")))
+    after, is_all = str(fields.get("after") or ""), bool(fields.get("history"))
+    return as_json(await empty_some(ctx.node.admin, bucket, after, "history" if is_all else "bin"))
+
+
 def _as_json(ranked: RankedRow) -> dict[str, Any]:
     deletion, path, files, size = ranked.row
     return {
@@ -73,4 +86,5 @@ def _part_json(ranked: RankedRow) -> dict[str, Any]:
 
 ROUTES: Final = (
     Route("GET", "/api/objects/{bucket}/bin", object_handler(list_bin), AccessLevel.MEMBER),
+    Route("POST", "/api/objects/{bucket}/bin/empty", object_handler(empty), AccessLevel.MEMBER),
 )

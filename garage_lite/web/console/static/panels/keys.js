@@ -1,7 +1,6 @@
 // The keys panel: access keys for S3, and admin tokens for the Admin API.
-import { change, read, useQuery } from "../api.js";
+import { change, read, request, useQuery } from "../api.js";
 import { Field, FormDialog } from "../parts/dialog.js";
-import { Icon } from "../parts/icon.js";
 import { NewKey } from "../parts/key.js";
 import { Choice, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
@@ -17,7 +16,8 @@ import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
 
-export const Panel = ({ parts }) => (parts[0] ? html`<${Key} key=${parts[0]} id=${parts[0]} />` : html`<${Keys} />`);
+export const Panel = ({ parts: [id], query }) =>
+  id ? html`<${Key} key=${id} id=${id} />` : html`<${Keys} />${query.has("connect") && html`<${Connect} />`}`;
 
 function Keys() {
   const result = useQuery(async (signal) => sortedBy(await readAll("ListKeysInfo", signal), ({ name }) => name), []);
@@ -25,7 +25,6 @@ function Keys() {
   const [made, setMade] = useState(null);
   const [importing, setImporting] = useState(false);
   const [weak, setWeak] = useState(null);
-  const create = html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("keys.create")}</button>`;
   const submit = async ({ name, days, bucketId, access, permanentDelete }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     if (!user.administrator) {
@@ -49,14 +48,13 @@ function Keys() {
     await result.reload();
   };
   return html`
-    <${Title}>${t("shell.keys")}<//>
+    <header class="spread"><${Title}>${t("shell.keys")}<//><a class="button primary" href="#/keys?connect=1">${t("devices.connect")}</a></header>
     <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2><div class="row">
-      ${user.administrator && html`<button class="button" onClick=${() => setImporting(true)}>${t("key_import.title")}</button>`}${result.data?.length > 0 && create}</div></div>
+      ${user.administrator && html`<button class="button" onClick=${() => setImporting(true)}>${t("key_import.title")}</button>`}<button class="button" onClick=${() => setCreating(true)}>${t("keys.create")}</button></div></div>
       ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
-      <p class="soft">${t("keys.what")}</p>
-      <${QueryResult} result=${result}>${(keys) => keys.length
-        ? html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`
-        : html`<div class="card empty"><h3>${t("keys.none")}</h3>${create}</div>`}<//></section>
+      <p class="soft">${t("devices.what")}</p>
+      <${QueryResult} result=${result}>${(keys) => keys.length > 0 &&
+        html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`}<//></section>
     ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
       <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
       <${BucketChoice} /><${Expires} /><//>`}
@@ -66,6 +64,23 @@ function Keys() {
       <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
       <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
     ${made && html`<${NewKey} made=${made.key} bucket=${made.bucket} close=${() => setMade(null)} />`}`;
+}
+
+function Connect() {
+  const [account, setAccount] = useState("");
+  const people = useQuery(() => user.administrator && read("ListAccounts"), []).data || [];
+  const others = people.filter(({ name, state }) => name !== user.name && state !== "disabled");
+  const { data = [], error } = useQuery(() => request("/api/devices", { query: { account } }), [account]);
+  const submit = async (body) => go("keys", (await request("/api/devices", { body })).accessKeyId);
+  const close = () => location.hash.includes("?") && go("keys"); // not if `submit` has opened the key
+  return html`<${FormDialog} title=${t("devices.connect")} action=${t("create")} close=${close} submit=${submit}>
+    ${others.length > 0 && html`<${Choice} label=${t("devices.whose")} name="account" value=${account} setValue=${setAccount}
+      before=${[{ value: "", text: t("devices.mine") }]} options=${others.map(({ name }) => ({ value: name, text: name }))} />`}
+    <${Field} label=${t("keys.name")} hint=${t("devices.name_hint")} name="name" required autofocus />
+    <${Choice} label=${t("devices.place")} name="place"
+      options=${data.map(([value, hasBin]) => ({ value, text: sanitizeName(value) + (hasBin ? "" : t("devices.no_bin")) }))} />
+    <label class="check"><input type="checkbox" name="reuse" />${t("devices.reuse")}</label>
+    <${ErrorNotice} error=${error} /><//>`;
 }
 
 /** The fields that give a new key access to one bucket. */

@@ -1,7 +1,7 @@
 // The page of one account, and the link that sets its password.
 import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
-import { Dialog, Field, FormDialog } from "../../parts/dialog.js";
+import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { PagedList } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
@@ -26,8 +26,7 @@ const ACTIONS = {
   delete: ["DeleteAccount", {}, true],
 };
 
-export const OwnPassword = () => html`
-  <${Field} label=${t("people.own_password")} name="password" type="password" required autocomplete="current-password" />`;
+export const OwnPassword = () => html`<${Password} label=${t("people.own_password")} autofocus=${false} />`;
 
 export const AccountTags = ({
   account: { administrator, state, secondFactor },

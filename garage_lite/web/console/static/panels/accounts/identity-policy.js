@@ -12,11 +12,7 @@ export function limitPolicy(bucket, access) {
     "s3:List*",
     ...(access === "write" ? ["s3:PutObject*", "s3:DeleteObject*", "s3:AbortMultipartUpload"] : []),
   ];
-  return JSON.stringify(
-    { Version: "2012-10-17", Statement: [{ Effect: "Allow", Action, Resource }] },
-    null,
-    2,
-  );
+  return JSON.stringify({ Version: "2012-10-17", Statement: [{ Effect: "Allow", Action, Resource }] }, null, 2);
 }
 
 export function IdentityPolicy({ holder: { policy, unusedActions }, hint, update }) {

@@ -2,11 +2,12 @@
 import { useQuery } from "../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../folder-jobs.js";
 import { Dialog } from "../../parts/dialog.js";
-import { doneText, FolderJob, partiesText, Problems } from "../../parts/folder-job.js";
+import { doneText, FolderJob, Problems } from "../../parts/folder-job.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { Named } from "./browser/move-preview.js";
 
 const NAMES_SHOWN = 6;
 const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspended" };
@@ -49,12 +50,12 @@ export function DeleteDialog({ bucket, names, everything, close, changed }) {
       ${preview.data && html`<${Found} ...${preview.data} hasFolders=${Boolean(folders || everything)} />`}
       <${ErrorNotice} error=${error ?? preview.error} />
       <div class="actions"><button class="button" autofocus onClick=${close}>${t("cancel")}</button>
-        <button class="button primary danger" disabled=${busy} onClick=${run}>${t("delete")}</button></div>
+        <button class="button primary danger" disabled=${busy || !(preview.data || preview.error)}
+          onClick=${run}>${t("delete")}</button></div>
     <//>`;
 }
 
 function Found({ hasFolders, complete, files, stays, ...found }) {
-  const names = partiesText(stays);
   const total = complete ? "folders.total" : "folders.total_at_least";
   return html`
     ${hasFolders && html`<p class="soft">${t(total, { n: files, size: bytes(found.bytes) })}</p>`}
@@ -62,5 +63,6 @@ function Found({ hasFolders, complete, files, stays, ...found }) {
       found.failed > 0 &&
       html`<${Notice} kind="warn">${t("folders.delete_obstacles", { n: found.failed })}<//><${Problems} ...${found} />`
     }
-    ${names && html`<${Notice} kind="warn">${t("folders.still_shared", { names })}<//>`}`;
+    <${Named} text="folders.devices" parties=${found.devices} />
+    <${Named} text="folders.still_shared" parties=${stays} />`;
 }

@@ -1,5 +1,6 @@
 // The page of one access key: its connection settings, permissions, renaming and deletion.
-import { change, read, useQuery } from "../../api.js";
+import { change, read, request, useQuery } from "../../api.js";
+import { Copyable } from "../../parts/copy.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
@@ -9,6 +10,7 @@ import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
+import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
 import { placeOf } from "../accounts/levels.js";
 import { IdentityPolicy } from "../accounts/identity-policy.js";
@@ -22,15 +24,16 @@ export function Key({ id }) {
   const [dialog, setDialog] = useState(null);
   const set = (body) => change("UpdateKey", body, { id }).then(result.reload);
   const remove = async () => {
-    await change("DeleteKey", undefined, { id });
+    await (dialog === "lost" ? request("/api/devices/lost", { body: { accessKeyId: id } }) : change("DeleteKey", undefined, { id }));
     toast(t("key.deleted"));
     go("keys");
   };
   return html`
     <a class="row back" href=${to("keys")}><${Icon} name="back" />${t("shell.keys")}</a>
     <${QueryResult} result=${result}>${(key) => html`
-      <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div>${expiry(key)}</div></header>
-      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${KeyDetails} made=${key} /></section>
+      <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div class="row">${expiry(key)}
+        <button class="button danger" onClick=${() => setDialog("lost")}>${t("devices.lost")}</button></div></header>
+      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${Details} made=${key} /></section>
       <${LastUse} id=${id} />
       <${Applications} accessKey=${key} />
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
@@ -44,8 +47,15 @@ export function Key({ id }) {
         <button class="button danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
       ${dialog === "rename" && html`<${FormDialog} title=${t("key.rename")} action=${t("save")} close=${() => setDialog(null)} submit=${set}>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>`}
-      ${dialog === "delete" && html`<${FormDialog} title=${t("key.delete_sure", { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
-        <p>${t("key.delete_hint")}</p><//>`}`}<//>`;
+      ${["delete", "lost"].includes(dialog) && html`<${FormDialog} title=${t(`key.${dialog}_sure`, { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
+        <p>${t(`key.${dialog}_hint`, { name: key.account ?? "admin" })}</p>
+        ${dialog === "lost" && !key.account && user.inCluster && html`<p>${t("devices.other_boxes")}</p>`}<//>`}`}<//>`;
+}
+
+function Details({ made }) {
+  const { bucketName, prefix } = made.identityBuckets?.length === 1 && made.identityBuckets[0];
+  return html`<${KeyDetails} made=${made} bucket=${bucketName} />
+    ${prefix && html`<p>${t("devices.enter_folder")}</p><${Copyable} text=${prefix} label=${t("devices.folder")} />`}`;
 }
 
 /** The buckets and folders that a key reaches, by any kind of grant. */

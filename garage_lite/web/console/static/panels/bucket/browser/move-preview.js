@@ -10,12 +10,13 @@ const hasDoubts = (found) => Object.keys(found.doubts).length > 0;
 export const needsConsent = (found) =>
   found.failed > 0 ||
   found.merges ||
+  found.devices.length > 0 ||
   found.leftBehind?.readers.length > 0 ||
   found.versionsStay > 0 ||
   found.partlyCompared ||
   isBlocked(found) ||
   hasDoubts(found) ||
-  ["gains", "gainsWriting", "loses", "losesWriting", "stays", "mentions"].some(
+  ["gains", "gainsWriting", "loses", "losesWriting", "stays", "lowered", "mentions"].some(
     (name) => found[name].length,
   );
 
@@ -40,7 +41,7 @@ function Mentions({ mentions, ofTarget }) {
   );
 }
 
-const Named = ({ text, parties = [], kind = "warn" }) =>
+export const Named = ({ text, parties = [], kind = "warn" }) =>
   parties.length > 0 &&
   html`<${Notice} kind=${kind}>${t(text, { names: partiesText(parties) })}<//>`;
 
@@ -64,6 +65,7 @@ export function MovePreview({ found, verb }) {
   const { failed, versionsStay } = found;
   const loses = found.leftBehind?.readers.length ? "folders.loses_there" : "folders.loses";
   return html`
+    <${Named} text="folders.devices" parties=${found.devices} />
     ${found.overQuota && html`<${Notice} kind="bad">${t("folders.over_quota")}<//>`}
     ${
       failed > 0 &&
@@ -76,6 +78,7 @@ export function MovePreview({ found, verb }) {
     <${Named} text="folders.loses_writing" parties=${found.losesWriting} />
     <${LeftBehind} ...${found} />
     <${Named} text="folders.access_stays" parties=${found.stays} />
+    <${Named} text="folders.access_lowered" parties=${found.lowered} />
     <${Named} text="folders.follows" parties=${found.follows} kind="" />
     <${Doubts} ...${found} />
     <${Mentions} mentions=${found.mentions} ofTarget=${false} />

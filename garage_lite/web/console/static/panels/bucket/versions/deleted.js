@@ -5,13 +5,14 @@ import { More, SearchBox } from "../../../parts/list.js";
 import { Notice, Spinner, Tag } from "../../../parts/status.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, t } from "../../../texts.js";
-import { mayWriteBelow } from "../../../user.js";
+import { isReadOnly, mayWriteBelow } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
 import { isFolder } from "../browser/folder.js";
 import { ListingError } from "../browser/given.js";
 import { iconOf, labelOf } from "../browser/list.js";
 import { AllBox, EntryBox, SelectionBar, useSelection } from "../browser/selection.js";
 import { Path } from "../browser/toolbar.js";
+import { Empty } from "./empty.js";
 import { HistoryDialog } from "./history.js";
 import { RestoreDialog } from "./restoring.js";
 import { rowOf, useBin } from "./rows.js";
@@ -43,7 +44,7 @@ export function Tab({ bucket, query, reload }) {
   const row = (each) =>
     html`<${Row} key=${each.key} row=${each} mayRestore=${mayRestore(each)} ...${shared} />`;
   return html`
-    <${Head} bucket=${bucket} scope=${scope} />
+    <${Head} bucket=${bucket} scope=${scope} reload=${renew} />
     ${
       deletion &&
       html`<${Notice} action=${!search && restoreAll}>${t("bin.one_deletion")}${" "}
@@ -98,7 +99,7 @@ function useRestoring(bucket, list, renew, unselect) {
   return { restore, restored, dialog };
 }
 
-function Head({ bucket, scope: { folder, search, deletion } }) {
+function Head({ bucket, reload, scope: { folder, search, deletion } }) {
   const submit = (event) => {
     event.preventDefault();
     const typed = new FormData(event.target).get("search").trim();
@@ -107,6 +108,7 @@ function Head({ bucket, scope: { folder, search, deletion } }) {
   return html`
     <div class="spread bin-head">
       <div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
+      ${!isReadOnly() && bucket.member?.emptiesBin !== false && html`<${Empty} texts="bin" ...${{ bucket, reload }} />`}
       <a class="button" href=${to("buckets", bucket.id, "files", { at: folder })}>
         <${Icon} name="back" />${t("versions.back")}</a></div>
     <form class="files-head" onSubmit=${submit}>

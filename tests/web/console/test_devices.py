@@ -1,0 +1,218 @@
+"""Tests connecting a device, shutting out a lost one, and the warning about its folder."""
+
+import subprocess
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+from botocore.exceptions import ClientError
+
+from tests.e2e.browser import PASSWORD
+from tests.e2e.conftest import ConsoleNode
+from tests.requirements import require_programs
+from tests.web.console.visitor import Visitor, boto_for, new_member, with_space
+
+pytestmark = pytest.mark.tier("slow")
+
+
+def logged_in(node, name=""):
+    visitor = Visitor(node)
+    assert (visitor.log_in(name) if name else visitor.log_in("", PASSWORD)).status == 303
+    return visitor
+
+
+def connect(visitor, name, **fields):
+    return visitor.ask("POST", "/api/devices", {"name": name, **fields})
+
+
+def place_of(key):
+    (place,) = key["identityBuckets"]
+    return f"{place['bucketName']}/{place['prefix']}"
+
+
+def refused(call, **fields):
+    with pytest.raises(ClientError) as error:
+        call(**fields)
+    return error.value.response["ResponseMetadata"]["HTTPStatusCode"] == 403
+
+
+@pytest.fixture(scope="module")
+def home(node):
+    admin = logged_in(node)
+    ids = {n: node.asked("CreateBucket", {"globalAlias": n})["id"] for n in ("plain", "family")}
+    node.asked("SetBucketVersioning", {"bucketId": ids["family"], "enabled": True})
+    files = f"/api/objects/{ids['family']}"
+    admin.ask("PUT", f"{files}/content", b"x", key="Documents/payslip")
+    return SimpleNamespace(admin=admin, files=files, **ids)
+
+
+def test_the_owners_device_on_a_box_without_accounts_reaches_only_its_folder(home, node):
+    assert node.asked("ListAccounts") == []
+    assert home.admin.ask("GET", "/api/devices") == [["family/", True], ["plain/", False]]
+    key = connect(home.admin, " Mum’s phone ")
+    assert (place_of(key), key.get("account")) == ("family/Mum's phone/", None)
+    assert "Mum's phone/" in home.admin.ask("GET", home.files)["folders"]
+    with closing(boto_for(node, key)) as s3:
+        own = {"Bucket": "family", "Key": "Mum's phone/a"}
+        version = s3.put_object(**own, Body=b"a")["VersionId"]
+        s3.delete_object(**own)
+        assert refused(s3.delete_object, **own, VersionId=version)
+        for call in (s3.get_object, s3.put_object, s3.delete_object):
+            for bucket, name in (("family", "Documents/payslip"), ("plain", own["Key"])):
+                assert refused(call, Bucket=bucket, Key=name)
+        assert refused(s3.list_objects_v2, Bucket="family")
+        assert refused(s3.create_bucket, Bucket="another")
+        suspended = {"Status": "Suspended"}
+        assert refused(s3.put_bucket_versioning, Bucket="family", VersioningConfiguration=suspended)
+    entry = home.admin.ask("GET", "/api/audit")[0]
+    assert entry["action"] == "POST /api/devices"
+    assert entry["details"]["folder"] == "family/Mum's phone/"
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+def test_rclone_copies_with_its_default_settings(home, node, tmp_path, is_member):
+    require_programs("rclone")
+    key = connect(with_space(node, "rita")[0] if is_member else home.admin, "Téléphone de Zoé")
+    (camera := tmp_path / "camera").mkdir()
+    (camera / "small.jpg").write_bytes(b"photo")
+    (camera / "large.mp4").write_bytes(bytes(6 << 20))
+    config = tmp_path / "rclone.conf"
+    config.write_text(
+        f"[box]\ntype = s3\nprovider = Other\nendpoint = {node.endpoint}\nregion = garage\n"
+        f"access_key_id = {key['accessKeyId']}\nsecret_access_key = {key['secretAccessKey']}\n"
+    )
+    target = f"box:{place_of(key)}".removesuffix("/")
+    parts = ["--s3-upload-cutoff", "5M"]
+    for command in (["copy", camera, target], ["copy", *parts, camera, f"{target}/parts"]):
+        for verb in (command[0], "check"):
+            line = ["rclone", "--config", config, verb, "--exclude", "parts/", *command[1:]]
+            done = subprocess.run(line, capture_output=True, text=True, env={"PATH": "/usr/bin"})
+            assert done.returncode == 0 and "ERROR" not in done.stderr, done.stderr
+
+
+def test_a_members_device_is_in_the_private_space_and_stops_with_the_account(home, node):
+    zoe, _ = with_space(node, "zoe")
+    node.asked("AllowBucketAccount", {"name": "zoe", "bucketId": home.family, "access": "write"})
+    for key in (connect(home.admin, "Phone", account="zoe"), connect(zoe, "Tablet")):
+        assert (place_of(key), key["account"]) == (f"zoe-private/{key['name']}/", "zoe")
+    with closing(boto_for(node, key)) as s3:
+        s3.put_object(Bucket="zoe-private", Key="Tablet/a")
+        assert refused(s3.put_object, Bucket="zoe-private", Key="Phone/a")
+        assert refused(s3.get_object, Bucket="family", Key="Documents/payslip")
+        node.asked("UpdateAccount", {"name": "zoe", "disabled": True})
+        assert refused(s3.get_object, Bucket="zoe-private", Key="Tablet/a")
+    assert home.admin.call("POST", "/api/devices", {"name": "x", "account": "zoe"}).status == 403
+
+
+def test_a_member_with_one_folder_connects_only_there_and_only_for_themselves(home, node):
+    ben = new_member(node, "ben")
+    assert ben.call("POST", "/api/devices", {"name": "Phone"}).status == 400
+    home.admin.ask("PUT", f"{home.files}/content", b"x", key="a*/file")
+    for folder, access in (("Ben/", "write"), ("Documents/", "read"), ("a*/", "write")):
+        grant = {"bucketId": home.family, "folder": folder, "access": access}
+        node.asked("AllowBucketAccount", {"name": "ben", **grant})
+    assert ben.ask("GET", "/api/devices") == [["family/Ben/", True]]
+    for place in ("family/", "family/Documents/", "family/a*/", "plain/", ["x"]):
+        assert ben.call("POST", "/api/devices", {"name": "Phone", "place": place}).status == 400
+    assert ben.call("POST", "/api/devices", {"name": "Phone", "account": "zoe"}).status == 403
+    assert ben.call("GET", "/api/devices", account="zoe").status == 403
+    assert ben.ask("GET", "/v2/ListKeysInfo") == []
+    assert place_of(connect(ben, "Phone")) == "family/Ben/Phone/"
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["", "..", "a/b", "*", "a*", "a?", "${aws:username}", "a\nb", "a\ud800", "x" * 101, None],
+)
+def test_a_name_that_is_no_plain_folder_name_makes_no_key(home, node, name):
+    before = node.asked("ListKeys")
+    assert home.admin.call("POST", "/api/devices", {"name": name}).status == 400
+    assert node.asked("ListKeys") == before
+
+
+def test_a_folder_that_is_in_use_is_given_only_on_request(home):
+    home.admin.ask("PUT", f"{home.files}/content", b"x", key="E\u0301cole/report")
+    connect(home.admin, "Twin")
+    for name, folder in (("Documents",) * 2, ("École", "E\u0301cole"), ("Twin",) * 2):
+        answer = home.admin.call("POST", "/api/devices", {"name": name})
+        assert answer.status == 400 and "in use" in answer.json["message"]
+        key = connect(home.admin, name, reuse=True)
+        assert place_of(key) == f"family/{folder}/"
+        home.admin.ask("POST", "/v2/DeleteKey", id=key["accessKeyId"])
+
+
+def test_a_folder_that_cannot_be_made_leaves_no_key(home, node):
+    cleo, bucket = with_space(node, "cleo")
+    node.asked(f"UpdateBucket?id={bucket}", {"quotas": {"maxSize": None, "maxObjects": 1}})
+    cleo.ask("PUT", f"/api/objects/{bucket}/content", b"x", key="only")
+    assert "quota" in cleo.call("POST", "/api/devices", {"name": "Phone"}).json["message"]
+    assert cleo.ask("GET", "/v2/ListKeysInfo") == []
+
+
+@pytest.mark.parametrize("who", ["herself", "administrator"])
+def test_a_lost_device_loses_its_key_and_its_login_and_keeps_its_files(home, node, who):
+    laptop, bucket = with_space(node, name := f"dora-{who}")
+    phone, key, other = logged_in(node, name), connect(laptop, "Phone"), connect(laptop, "Tablet")
+    lost, photo = (
+        {"accessKeyId": key["accessKeyId"]},
+        {"Bucket": f"{name}-private", "Key": "Phone/a"},
+    )
+    assert new_member(node, f"eve-{who}").call("POST", "/api/devices/lost", lost).status == 403
+    with closing(boto_for(node, key)) as s3:
+        s3.put_object(**photo)
+        (laptop if who == "herself" else home.admin).ask("POST", "/api/devices/lost", lost)
+        assert refused(s3.get_object, **photo)
+    assert (phone.status, laptop.status) == (401, 200 if who == "herself" else 401)
+    assert node.asked(f"GetAccountInfo?name={name}")["keys"] == [
+        {"accessKeyId": other["accessKeyId"], "name": "Tablet"}
+    ]
+    assert home.admin.ask("POST", f"/api/objects/{bucket}/present", {"keys": ["Phone/a"]})
+
+
+def test_the_owners_lost_device_stays_logged_out_after_a_restart(tmp_path):
+    box = ConsoleNode(tmp_path)
+    with box.running():
+        box.claim()
+        box.asked("CreateBucket", {"globalAlias": "family"})
+        laptop, phone, ada = (
+            logged_in(box),
+            logged_in(box),
+            new_member(box, "ada", administrator=True),
+        )
+        first, second = ({"accessKeyId": connect(laptop, n)["accessKeyId"]} for n in "12")
+        assert connect(ada, "3")["account"] == "ada"
+        laptop.ask("POST", "/api/devices/lost", first)
+    with box.running(lay_out=False):
+        assert (laptop.status, phone.status) == (200, 401)
+        ada.ask("POST", "/api/devices/lost", second)
+        assert (laptop.status, ada.status) == (401, 200)
+        assert [key["name"] for key in box.asked("ListKeys")] == ["3"]
+        assert ada.call("POST", "/api/devices/lost", second).status == 404
+
+
+def test_a_preview_names_the_devices_whose_folders_would_go(home, node):
+    finn, mia = new_member(node, "finn"), new_member(node, "mia")
+    for name, folder in (("finn", "Kids/Finn/"), ("mia", "")):
+        grant = {"bucketId": home.family, "folder": folder, "access": "write"}
+        node.asked("AllowBucketAccount", {"name": name, **grant})
+    key = connect(finn, "Camera")
+    home.admin.ask("PUT", f"{home.files}/content", b"x", key="Kids/Finn/Camera/a")
+
+    def named(kind, visitor=mia, **fields):
+        fields |= {"kind": kind, "to": "Elsewhere/"}
+        found = visitor.ask("POST", f"{home.files}/jobs/preview", fields)
+        assert not found.get("mentions")
+        return [each["name"] for each in found["devices"]]
+
+    for kind in ("move", "delete"):
+        for folder in ("Kids/", "Kids/Finn/", "Kids/Finn/Camera/"):
+            assert (
+                named(kind, keys=[folder]) == named(kind, home.admin, keys=[folder]) == ["Camera"]
+            )
+        assert named(kind, everything={"folder": "Kids/"}) == ["Camera"]
+        assert named(kind, everything={"folder": "Kids/", "except": ["Kids/Finn/"]}) == []
+        assert named(kind, keys=["Kids/Finn/Camera/a"]) == []
+    assert named("move", home.admin, keys=["Kids/"], bucket=home.plain) == ["Camera"]
+    assert named("copy", keys=["Kids/"]) == []
+    finn.ask("POST", "/api/devices/lost", {"accessKeyId": key["accessKeyId"]})
+    assert named("move", keys=["Kids/"]) == []
