@@ -296,7 +296,7 @@ class Following:
     async def begin(self, fates: Mapping[str, str]) -> None:
         """Open the new names to the grants that follow with their whole level, and to no others."""
         following = [each for each in self.followers() if fates.get(each.name) == Fate.FOLLOWS]
-        limits = self._limits(following)
+        limits = self._limits([each for each in following if isinstance(each.holder, Account)])
 
         def begun(own: list[Follower], now: Account, stamp: int) -> Account:
             return now.with_settings(stamp, **{self._setting: self._pairs(now, own)})
