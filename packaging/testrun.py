@@ -85,7 +85,7 @@ REQUIREMENTS: Final = {
     "browser": Requirements(
         {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}
         | {"gcc": "gcc", "rclone": "rclone", "nginx": "nginx", "curl": "curl"}
-        | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go"},
+        | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go", "vips": "libvips-tools"},
         libraries=("libc6-dev",),
         node_modules=True,
     ),
@@ -123,8 +123,10 @@ REQUIREMENTS: Final = {
             "lego": "lego",
             "pebble": "pebble",
             "runc": "runc",
+            "systemd-nspawn": "systemd-container",
             "tinyproxy": "tinyproxy-bin",
             "umoci": "umoci",
+            "vips": "libvips-tools",
         },
         from_conda=(environment.HELM,),
     ),

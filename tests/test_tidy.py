@@ -130,6 +130,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "server.host_names",
         "server.main",
         "systemd",
+        "web.converter",
         "web.http.server",
         "services.alerts.mail",
         "outgoing.client",

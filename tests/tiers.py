@@ -106,6 +106,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/release/test_downgrade.py",
         "tests/updates/test_update.py",
         "tests/web/http/test_garbage.py",
+        "tests/packaging/test_thumbnail_service.py",
         "tests/services/transfer/test_takeover_nodes.py",
         "tests/cli/test_access.py",
         "tests/cli/test_versions.py",
@@ -202,6 +203,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/test_member_rights.py",
         "tests/web/site/test_service.py",
         "tests/web/test_blocking_calls.py",
+        "tests/web/test_converter.py",
     ),
     SMALL_BOARD: ("tests/board",),
 }

@@ -13,7 +13,7 @@ import logging
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.config import Config
@@ -84,6 +84,7 @@ if TYPE_CHECKING:
     from garage_lite.services.backup.api.remote import SourceServer
     from garage_lite.services.certificates.service import HttpsService
     from garage_lite.services.transfer.mirror.service import Mirrors
+    from garage_lite.web.converter import Converter
     from garage_lite.web.site.service import SiteContext, SiteService
 
 log = logging.getLogger(__name__)
@@ -427,6 +428,21 @@ def _site_context(node: Node) -> SiteContext:
     )
 
 
+def _lazy_converter(node: Node) -> Callable[[], Converter | None]:
+    """The Debian package has the service's socket even where libvips is not installed."""
+    chosen = environment().get("GARAGE_LITE_THUMBNAIL_SOCKET")
+    paths = [chosen] if chosen else ["/run/garage-lite-thumbnail.socket", "/usr/bin/vips"]
+    exists, clock = node.platform.files.exists, node.platform.clock
+
+    @cache
+    def loaded() -> Converter:
+        from garage_lite.web.converter import Converter
+
+        return Converter(paths[0], clock)
+
+    return lambda: loaded() if all(map(exists, paths)) and not loaded().is_paused() else None
+
+
 def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instruments]) -> S3Context:
     async def metrics() -> str:
         measured, _ = await asyncio.shield(opened)
@@ -456,6 +472,7 @@ def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instrum
             host_id=node.key.node.hex()[:16],
         ),
         links=LinkState(admin.settings, node.key.node, admin.access.tokens.hasher),
+        converter=_lazy_converter(node),
         calendar=node.lifecycle.calendar,
         key_uses=admin.key_uses.latest,
         with_node_names=partial(with_node_names, admin),

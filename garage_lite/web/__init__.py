@@ -7,6 +7,7 @@ errors into responses.
     site/        static websites served from buckets
     admin/       the Admin API
     console/     the web console and its setup wizard
+    converter    small JPEG images of photos, from the thumbnail service
     i18n         translated messages, loaded from locales/
     server_messages
                  translations of the errors that the server words in English

@@ -60,7 +60,7 @@ class Box:
     """A booted Debian container. `leader` is the host's process id of its init."""
 
     def __init__(self, leader: int) -> None:
-        self._leader = leader
+        self.leader = leader
         self._enter = ("nsenter", f"--target={leader}", "--all", "--wdns=/", "env", "-i")
 
     def run(self, *command: str, check: bool = True, **settings: str) -> str:
@@ -85,10 +85,10 @@ class Box:
 
     def cut_power(self) -> None:
         """Stop all processes at once, so that none can clean up, then kill the container."""
-        for process in family(self._leader)[1:]:
+        for process in family(self.leader)[1:]:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGSTOP)
-        os.kill(self._leader, signal.SIGKILL)
+        os.kill(self.leader, signal.SIGKILL)
 
 
 @contextlib.contextmanager

@@ -24,7 +24,7 @@ PACKAGES: Final = (
     *("systemd-resolved", "systemd-timesyncd", "avahi-daemon", "ca-certificates", "netbase"),
     *("iproute2", "iputils-ping", "wpasupplicant", "wireless-regdb", "openssh-server"),
     *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades", "lego"),
-    *("libbrotli1", "miniupnpc", "smartmontools"),
+    *("libbrotli1", "miniupnpc", "smartmontools", "libvips-tools", "libheif-plugin-libde265"),
 )
 RASPBERRY_PACKAGES: Final = ("raspi-firmware", "firmware-brcm80211", "busybox-static")
 HARDWARE: Final = {

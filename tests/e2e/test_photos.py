@@ -345,7 +345,7 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
         page.get_by_role("button", name="Create link").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("3 thumbnails made")
-        expect(dialog).to_contain_text("could not read 1 file")
+        expect(dialog).to_contain_text("No thumbnail could be made for 1 file")
         check_accessible(page)
         assert [*album.thumbnails(), *album.thumbnails("day/")] == [
             "1.jpg",

@@ -180,7 +180,7 @@ class Thumbnail(NamedTuple):
     data: DataId
     size: int
     width: int
-    """Pixels of the original as it is displayed, like `height`."""
+    """With `height`, the upright shape: the original's pixels if known, or else the image's."""
     height: int
 
 

@@ -1,4 +1,4 @@
-"""Checks the header of an image that a browser offers as a thumbnail. Pure.
+"""Checks the header of an image that a browser or the thumbnail service has made. Pure.
 
 The node never decodes an image. It only makes sure that a browser will take the bytes for a small
 still picture. Sources: ITU-T T.81, annex B (JPEG), and RFC 9649 (WebP).
@@ -9,10 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.limits import THUMBNAIL_BYTES_MAX, THUMBNAIL_PIXELS_MAX
+from garage_lite.core.limits import MIB, THUMBNAIL_BYTES_MAX, THUMBNAIL_PIXELS_MAX
 from garage_lite.core.text.coded import coded
 
 ORIGINAL_PIXELS_MAX: Final = 1_000_000
+CONVERTED_BYTES_MAX: Final = 64 * MIB
+_CONVERTED: Final = tuple(b".png .jpg .jpeg .jfif .gif .webp .avif .heic .heif".split())
 _JPEG_START: Final = b"\xff\xd8\xff"
 _FRAME_MARKERS: Final = (0xC0, 0xC1, 0xC2)
 """Baseline, extended and progressive JPEG."""
@@ -34,7 +36,7 @@ def check_thumbnail(image: bytes, width: int, height: int) -> None:
 
     `width` and `height` are those of the original.
     """
-    size = _jpeg_size(image) if image.startswith(_JPEG_START) else _webp_size(image)
+    size = jpeg_size(image) if image.startswith(_JPEG_START) else _webp_size(image)
     if len(image) > THUMBNAIL_BYTES_MAX or min(size) < 1 or max(size) > THUMBNAIL_PIXELS_MAX:
         raise InvalidArgument(
             coded(
@@ -55,7 +57,18 @@ def check_thumbnail(image: bytes, width: int, height: int) -> None:
         )
 
 
-def _jpeg_size(image: bytes) -> _Size:
+def is_convertible(key: bytes, size: int) -> bool:
+    """Return whether the thumbnail service is given a file of this name and size."""
+    return 0 < size <= CONVERTED_BYTES_MAX and key.lower().endswith(_CONVERTED)
+
+
+def is_whole_jpeg(image: bytes, pixels_max: int) -> bool:
+    """Return whether its encoder finished the image, and no side exceeds `pixels_max`."""
+    is_whole = image.startswith(_JPEG_START) and image.endswith(b"\xff\xd9")
+    return is_whole and all(1 <= side <= pixels_max for side in jpeg_size(image))
+
+
+def jpeg_size(image: bytes) -> _Size:
     """Return the size in the only frame header before the first scan."""
     sizes: list[_Size] = []
     at = 2

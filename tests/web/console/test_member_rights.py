@@ -33,7 +33,7 @@ WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/u
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
     POST:/versions/restore POST:/versions/delete POST:/deleted/restore
     POST:/jobs POST:/jobs/preview"""
-ON_THUMBNAILS = "GET:/api/objects/{bucket}/thumbnail PUT:/api/objects/{bucket}/thumbnail"
+ON_THUMBNAILS = " ".join(f"{m}:/api/objects/{{bucket}}/thumbnail" for m in ("GET", "POST", "PUT"))
 """objects/test_thumbnails.py checks who may use them."""
 ON_FILES = {
     each.replace(":", ":/api/objects/{bucket}"): each for each in f"{READS} {WRITES}".split()

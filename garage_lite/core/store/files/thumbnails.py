@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from garage_lite.core.errors import NoSuchKey, PreconditionFailed
 from garage_lite.core.model.objects import Thumbnail, thumbnail_of
-from garage_lite.core.store.files.reading import Reading
+from garage_lite.core.model.thumbnail_images import jpeg_size
+from garage_lite.core.store.files.reading import File, Reading
 from garage_lite.core.store.files.writing import Writing
 from garage_lite.core.store.objects.thumbnails import (
     CONTENT_CHANGED,
@@ -26,17 +27,24 @@ class Thumbnails(Reading, Writing):
             raise NoSuchKey(NO_THUMBNAIL)
         return await read_thumbnail(self.store.objects.storage, self.bucket.id, key, version)
 
+    async def with_content(self, key: bytes, content: str) -> File:
+        """Like `stat`. Raises PreconditionFailed unless `content` is the version's id in hex."""
+        if (file := await self.stat(key)).version.id.hex() != content:
+            raise PreconditionFailed(CONTENT_CHANGED)
+        return file
+
+    async def keep_thumbnail(self, file: File, image: bytes) -> Thumbnail:
+        """Store a JPEG that the node has made of a file. This needs no right to write."""
+        storage = self.store.objects.storage
+        return await store_thumbnail(storage, self.bucket, *file, image, *jpeg_size(image))
+
     async def set_thumbnail(
         self, key: bytes, content: str, image: bytes, width: int, height: int
     ) -> Thumbnail:
         """Give the current version a thumbnail, if the principal may write and read the file.
 
-        `content` is the id in hex of the version that the image shows. Raises PreconditionFailed if
-        another one is current, and the errors of `stat` and `store_thumbnail`.
+        `content` names what the image shows. Raises as `with_content` and `store_thumbnail` do.
         """
         await self.require_write(key)
-        version = (await self.stat(key)).version
-        if version.id.hex() != content:
-            raise PreconditionFailed(CONTENT_CHANGED)
-        storage = self.store.objects.storage
-        return await store_thumbnail(storage, self.bucket, key, version, image, width, height)
+        file, storage = await self.with_content(key, content), self.store.objects.storage
+        return await store_thumbnail(storage, self.bucket, *file, image, width, height)

@@ -55,6 +55,8 @@ log = logging.getLogger(__name__)
 
 CONTENT_CHANGED: Final = coded("thumbnail.content_changed", "The file has changed.")
 NO_THUMBNAIL: Final = coded("thumbnail.missing", "The file has no such thumbnail.")
+NO_PICTURE: Final = coded("thumbnail.no_picture", "No picture can be made of this file.")
+NO_SERVICE: Final = coded("thumbnail.no_service", "The thumbnail service is not working.")
 
 
 async def store_thumbnail(
@@ -82,7 +84,7 @@ async def read_thumbnail(
 ) -> bytes:
     """Return the image of a version's thumbnail. Raises NotFound and the errors of a read.
 
-    A thumbnail that is lost is unset, so that a browser makes it again.
+    A thumbnail that is lost is unset, so that it is made again.
     """
     thumbnail = thumbnail_of(version.attributes)
     if thumbnail is None:

@@ -15,7 +15,7 @@ from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
 )
-from garage_lite.web.console.objects.thumbnails import thumbnail_json
+from garage_lite.web.console.objects.thumbnails import photo_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -35,10 +35,11 @@ async def list_folder(ctx: RequestContext) -> web.StreamResponse:
     files, query = await requested_files(ctx), ctx.request.query
     start = decode_token(query["after"]) if query.get("after") else START
     page = await files.list_folder(query.get("prefix", "").encode("utf-8", "replace"), start)
+    converts = ctx.node.s3.converter() is not None
     return as_json(
         {
             "folders": [prefix.decode("utf-8", "replace") for prefix in page.prefixes],
-            "objects": [_object_json(entry) for entry in page.entries],
+            "objects": [_object_json(each) | photo_json(each, converts) for each in page.entries],
             "next": encode_token(page.next) if page.next else None,
         }
     )
@@ -65,8 +66,6 @@ def _object_json(entry: ListEntry) -> dict[str, Any]:
         "size": entry.size,
         "modified": entry.mtime_ms,
         "etag": etag_text(entry.etag, entry.parts),
-        "content": entry.content.hex(),
-        "thumbnail": thumbnail_json(entry.thumbnail),
     }
 
 

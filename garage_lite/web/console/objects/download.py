@@ -14,6 +14,7 @@ from aiohttp import web
 
 from garage_lite.core.store.files.reading import File
 from garage_lite.core.store.objects.sse_c import check_key
+from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
@@ -51,11 +52,19 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     """Send the object, or the requested Range of it.
 
     `view` is "" for a download, and "media", "text" or "pdf" for a preview. `version` selects a
-    version. If `content` names the content that is sent, the browser may keep it.
+    version. If `content` names the content that is sent, the browser may keep it. The view
+    "screen" is a JPEG of a photo, or like "media" if none can be made.
     """
     files, request = await requested_files(ctx), ctx.request
     file = await files.stat(requested_key(ctx), request.query.get("version") or None)
     check_key(file.version.meta.encryption, None)
+    is_screen = request.query.get("view") == "screen" and request.method == "GET"
+    converter = ctx.node.s3.converter() if is_screen else None
+    if converter and (made := await converter.screen(files, file, lambda: has_left(request))):
+        response = ctx.stream(200)
+        response.headers.update(_safety(file, request.query) | {"Content-Type": "image/jpeg"})
+        response.content_length = made[1]
+        return await send_all(ctx, response, made[0])
     delivery = delivery_of(request.headers.get, file.version)
     reply = delivery.response(_headers(file, request.query))
     response = ctx.stream(reply.status)
@@ -68,13 +77,17 @@ async def get(ctx: RequestContext) -> web.StreamResponse:
     return await send_all(ctx, response, await files.read(file, delivery.start, delivery.end))
 
 
+def _safety(file: File, query: Mapping[str, str]) -> dict[str, str]:
+    is_named = query.get("content") == file.version.id.hex()
+    caching = "private, max-age=31536000, immutable" if is_named else "no-store"
+    return {"Content-Security-Policy": SANDBOX, "Cache-Control": caching}
+
+
 def _headers(file: File, query: Mapping[str, str]) -> list[tuple[str, str]]:
     view = query.get("view", "")
     kind = media_type(dict(file.version.meta.headers).get("content-type"), file.key)
     shown = inline_type(kind, as_text=view == "text") if view else None
-    headers = {"Content-Security-Policy": SANDBOX, "Cache-Control": "no-store"}
-    if query.get("content") == file.version.id.hex():
-        headers["Cache-Control"] = "private, max-age=31536000, immutable"
+    headers = _safety(file, {} if view == "screen" else query)  # The JPEG may be possible later.
     if view == "pdf":
         shown, headers = "application/pdf", headers | _PDF_HEADERS
     if shown is None:

@@ -17,7 +17,7 @@ from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
 )
-from garage_lite.web.console.objects.thumbnails import thumbnail_json
+from garage_lite.web.console.objects.thumbnails import photo_json
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.s3.documents.listing import decode_token, encode_token
 
@@ -49,9 +49,10 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
     limit = SCREEN_ENTRIES if query.get("screen") else ENTRIES_MAX
     view = View(folder, order, Search(query.get("search", "")), after, limit)
     stretch = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
+    converts = ctx.node.s3.converter() is not None
     return as_json(
         {
-            "entries": [_as_json(entry) for entry in stretch.entries],
+            "entries": [_as_json(each) | photo_json(each, converts) for each in stretch.entries],
             "limit": stretch.limit,
             "found": stretch.found,
             "read": stretch.read,
@@ -103,8 +104,6 @@ def _as_json(entry: Ranked) -> dict[str, Any]:
         "size": entry.size,
         "modified": entry.mtime_ms,
         "rank": entry.rank.hex(),
-        "content": entry.content.hex(),
-        "thumbnail": thumbnail_json(entry.thumbnail),
     }
 
 

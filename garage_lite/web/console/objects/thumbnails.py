@@ -1,15 +1,22 @@
-"""Stores and sends the thumbnails that browsers make."""
+"""Stores and sends thumbnails, which a browser or the thumbnail service makes."""
 
 from __future__ import annotations
 
 import re
 from contextlib import closing
+from functools import partial
 from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.errors import NotImplementedHere
 from garage_lite.core.limits import THUMBNAIL_BYTES_MAX
 from garage_lite.core.model.objects import Thumbnail
+from garage_lite.core.model.thumbnail_images import is_convertible
+from garage_lite.core.store.files.search import Ranked
+from garage_lite.core.store.listing.pages import ListEntry
+from garage_lite.core.store.objects.thumbnails import NO_SERVICE
+from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.objects.request import (
     object_handler,
     requested_files,
@@ -23,17 +30,29 @@ _PATH: Final = "/api/objects/{bucket}/thumbnail"
 _NUMBER: Final = re.compile("[0-9]{1,9}").fullmatch
 
 
-def thumbnail_json(thumbnail: Thumbnail | None) -> dict[str, Any] | None:
-    if thumbnail is None:
-        return None
-    return {"id": thumbnail.data.hex(), "width": thumbnail.width, "height": thumbnail.height}
+def thumbnail_json(kept: Thumbnail | None) -> dict[str, Any] | None:
+    return kept and {"id": kept.data.hex(), "width": kept.width, "height": kept.height}
+
+
+def photo_json(entry: ListEntry | Ranked, has_service: bool) -> dict[str, Any]:
+    """An entry that `converts` gets its pictures from this node."""
+    fields = {"content": entry.content.hex(), "thumbnail": thumbnail_json(entry.thumbnail)}
+    return fields | {"converts": has_service and is_convertible(entry.key, entry.size)}
 
 
 async def get_thumbnail(ctx: RequestContext) -> web.StreamResponse:
-    """Send the thumbnail `id` of the current version of `key`, or of its `version`."""
-    files, query = await requested_files(ctx), ctx.request.query
-    id_ = query.get("id", "")
-    image = await files.thumbnail(requested_key(ctx), id_, query.get("version") or None)
+    """Send the thumbnail `id` of the current version of `key`, or of its `version`. With `content`
+    in place of `id`, a missing one is made. A POST then returns its record, or null if not kept."""
+    files, key, query = await requested_files(ctx), requested_key(ctx), ctx.request.query
+    if id_ := query.get("content", ""):
+        if (converter := ctx.node.s3.converter()) is None:
+            raise NotImplementedHere(NO_SERVICE)
+        left = partial(has_left, ctx.request)
+        image, kept = await converter.thumbnail(files, key, id_, left, keep=ctx.offline is None)
+        if ctx.request.method == "POST":
+            return as_json({"thumbnail": thumbnail_json(kept)})
+    else:
+        image = await files.thumbnail(key, id_ := query.get("id", ""), query.get("version") or None)
     reply = thumbnail_response(ctx.request.headers.get, id_, image)
     ctx.node.history.console_requests.sent_bytes += len(reply.body)
     return web.Response(status=reply.status, headers=reply.headers, body=reply.body)
@@ -56,5 +75,6 @@ async def put_thumbnail(ctx: RequestContext) -> web.StreamResponse:
 
 ROUTES: Final = (
     Route("GET", _PATH, object_handler(get_thumbnail), AccessLevel.MEMBER),
+    Route("POST", _PATH, object_handler(get_thumbnail), AccessLevel.MEMBER),
     Route("PUT", _PATH, object_handler(put_thumbnail), AccessLevel.MEMBER),
 )

@@ -11,6 +11,7 @@ from html import escape
 from typing import Final, NamedTuple
 
 from garage_lite.core.model.objects import Thumbnail
+from garage_lite.core.model.thumbnail_images import is_convertible
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
 from garage_lite.web.s3.links.media import SMALL_BYTES, is_system_file, shown_type
@@ -31,7 +32,6 @@ class Entry(NamedTuple):
 
     name: str
     size: int = 0
-    modified_ms: int = 0
     content: bytes = b""
     thumbnail: Thumbnail | None = None
 
@@ -43,16 +43,22 @@ class Entry(NamedTuple):
     def shown_type(self) -> str | None:
         return shown_type(self.name, self.size)
 
-    @property
-    def has_picture(self) -> bool:
-        kind = self.shown_type or ""
-        is_small = kind.startswith("image/") and self.size <= SMALL_BYTES
-        return is_small or bool(kind and self.thumbnail)
+
+def _pictures(visit: Visit, path: str, entry: Entry) -> dict[str, str]:
+    """Return the URLs of a tile's `thumbnail`, and of the one that the node can make of it."""
+    kind, content, urls = entry.shown_type or "", entry.content.hex(), {}
+    if kind and is_convertible(entry.name.encode(), entry.size) and visit.context.converter():
+        urls["converted"] = visit.lasting_url(thumbnail=path, content=content)
+    if kind and entry.thumbnail:
+        urls["thumbnail"] = visit.lasting_url(thumbnail=path, id=entry.thumbnail.data.hex())
+    elif kind and entry.size <= SMALL_BYTES and not kind.startswith(_NEEDS_VIEWER):
+        urls["thumbnail"] = visit.lasting_url(file=path, content=content)
+    return urls
 
 
-def first_page(entries: Sequence[Entry]) -> Sequence[Entry]:
+def first_page(visit: Visit, entries: Sequence[Entry]) -> Sequence[Entry]:
     """Return the first entries, as far as they have at most PAGE_PICTURES pictures."""
-    pictures = [at for at, entry in enumerate(entries) if entry.has_picture]
+    pictures = [at for at, each in enumerate(entries) if _pictures(visit, each.name, each)]
     return entries[: pictures[PAGE_PICTURES]] if len(pictures) > PAGE_PICTURES else entries
 
 
@@ -75,24 +81,16 @@ def _tile(visit: Visit, path: str, entry: Entry) -> str:
     href = visit.url(folder=path) if entry.is_folder else visit.url(file=path)
     kind, data, image = "folder" if entry.is_folder else "file", {}, ""
     if media := entry.shown_type:
-        kind, source = (
-            media.partition("/")[0],
-            visit.lasting_url(file=path, content=entry.content.hex()),
-        )
-        size = size_text(visit.pages.language, entry.size)
-        data = {
-            "source": source,
-            "download": href,
-            "size": size,
-            "modified": str(entry.modified_ms),
-        }
+        kind, content = media.partition("/")[0], entry.content.hex()
+        source = visit.lasting_url(file=path, content=content)
+        data = _pictures(visit, path, entry) | {"source": source, "download": href}
+        data["details"] = size_text(visit.pages.language, entry.size)
+        if "converted" in data and media.startswith("image/hei"):
+            data["source"] = visit.lasting_url(file=path, content=content, screen="")
         if kept := entry.thumbnail:
-            data["thumbnail"] = visit.lasting_url(thumbnail=path, id=kept.data.hex())
             data |= {"width": str(kept.width), "height": str(kept.height)}
-        elif entry.has_picture:
-            data["thumbnail"] = source
-        if entry.has_picture:
-            image = f'<noscript><img src="{data["thumbnail"]}" alt=""></noscript>'
+        if picture := data.get("thumbnail") or data.get("converted"):
+            image = f'<noscript><img src="{picture}" alt=""></noscript>'
         if not media.startswith(_NEEDS_VIEWER):
             href = source
     attributes = "".join(f' data-{name}="{value}"' for name, value in data.items())

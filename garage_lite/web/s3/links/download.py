@@ -6,8 +6,7 @@ for by its exact content is displayed, with a fixed type, and browsers may keep 
 
 from __future__ import annotations
 
-from garage_lite.core.errors import AccessDenied, NoSuchKey, NotFound
-from garage_lite.core.model.file_dates import file_date_ms
+from garage_lite.core.errors import AccessDenied, NoSuchKey, NotFound, PreconditionFailed
 from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.store.files.reading import File
 from garage_lite.web.http.response import HttpResponse
@@ -53,10 +52,7 @@ def _is_for_a_person(visit: Visit) -> bool:
 def _media_page(visit: Visit, file: File) -> HttpResponse | None:
     """Return the page that shows a photo or video, or None for another file."""
     name, version = base_name(visit.link.key), file.version
-    modified_ms = file_date_ms(version.meta.headers, version.mtime_ms)
-    entry = album.Entry(
-        name, version.size, modified_ms, version.id, thumbnail_of(version.attributes)
-    )
+    entry = album.Entry(name, version.size, version.id, thumbnail_of(version.attributes))
     if entry.shown_type is None or version.meta.needs_customer_key:
         return None
     content = (
@@ -74,10 +70,14 @@ def _shown_headers(visit: Visit) -> dict[str, str]:
 
 
 async def send_thumbnail(visit: Visit, key: bytes) -> HttpResponse:
-    id_ = visit.request.query.get("id", "")
+    """Send the thumbnail `id`, or that of `content`, which is made if it is missing."""
+    query, converter = visit.request.query, visit.context.converter()
     try:
-        image = await visit.files.thumbnail(key, id_)
-    except (AccessDenied, NotFound) as error:
+        if converter and (id_ := query.get("content", "")):
+            image, _ = await converter.thumbnail(visit.files, key, id_)
+        else:
+            image = await visit.files.thumbnail(key, id_ := query.get("id", ""))
+    except (AccessDenied, NotFound, PreconditionFailed) as error:
         raise Refusal(404, "links.file_gone") from error
     reply = thumbnail_response(visit.request.header, id_, image)
     reply.headers = [*(dict(reply.headers) | _shown_headers(visit)).items()]
@@ -93,16 +93,22 @@ def attachment_headers(name: str, content_type: str) -> list[tuple[str, str]]:
 
 
 async def send_file(visit: Visit, file: File) -> HttpResponse:
-    """Send a file, or the requested range of it."""
+    """Send a file, or the requested range of it. `screen` asks for a photo as a JPEG instead."""
     if file.version.meta.needs_customer_key:
         raise Refusal(400, "links.customer_key")
     name, content = base_name(file.key.decode()) or "file", visit.request.query.get("content")
     if content is not None and content != file.version.id.hex():
         raise Refusal(404, "links.file_replaced")
     if content is not None and (kind := shown_type(name, file.version.size)):
+        shown, converter = _shown_headers(visit), visit.context.converter()
+        if "screen" in visit.request.query and visit.request.method == "GET":
+            if converter and (made := await converter.screen(visit.files, file)):
+                reply = HttpResponse(200, [*shown.items(), ("Content-Type", "image/jpeg")])
+                await attach_stream(reply, *made)
+                return reply
+            shown = dict(DATA_HEADERS)  # The JPEG may be possible later.
         disposition = attachment(name).replace("attachment", "inline", 1)
-        headers = [*_shown_headers(visit).items(), ("Content-Type", kind)]
-        headers.append(("Content-Disposition", disposition))
+        headers = [*shown.items(), ("Content-Type", kind), ("Content-Disposition", disposition)]
     else:
         headers = attachment_headers(name, "application/octet-stream")
     delivery = delivery_of(visit.request.header, file.version)

@@ -1,6 +1,6 @@
 """Serves a link to a folder: `?folder=PATH` lists, `?file=PATH` and `?zip=PATH` download.
 
-`?thumbnail=PATH&id=ID` and `?file=PATH&content=ID` serve the grid and the viewer.
+`?thumbnail=PATH` and `?file=PATH&content=ID` serve the grid and the viewer (download.py).
 
 `&past=NAME` continues a listing in the console's order. `&after=NAME` continues one in key order,
 which older releases used, and which a folder keeps if it is too large to sort.
@@ -70,10 +70,7 @@ async def _sorted_entries(visit: Visit, folder: bytes, past: str) -> list[Entry]
         if past:  # Continuing in another order would skip some files and repeat others.
             raise Refusal(400, "links.folder_grew")
         return None
-    return [
-        Entry(e.key[len(folder) :].decode(), e.size, e.mtime_ms, e.content, e.thumbnail)
-        for e in found
-    ]
+    return [Entry(e.key[len(folder) :].decode(), e.size, e.content, e.thumbnail) for e in found]
 
 
 async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
@@ -84,7 +81,7 @@ async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
         page = await visit.files.list_folder(folder, mark, PAGE_ENTRIES + 1)
         found += [Entry(key[len(folder) :].decode()) for key in page.prefixes if key > after]
         found += [
-            Entry(e.key[len(folder) :].decode(), e.size, e.mtime_ms, e.content, e.thumbnail)
+            Entry(e.key[len(folder) :].decode(), e.size, e.content, e.thumbnail)
             for e in page.entries
         ]
         mark = page.next
@@ -98,7 +95,7 @@ async def _listing(visit: Visit, path: str) -> HttpResponse:
     found = None if after else await _sorted_entries(visit, folder, query.get("past", ""))
     if found is None:
         found, cursor = await _entries(visit, folder, _key(visit, path + after)), "after"
-    shown = album.first_page(found[:PAGE_ENTRIES])
+    shown = album.first_page(visit, found[:PAGE_ENTRIES])
     is_grid = bool(shown) and ("grid" in query or any(entry.shown_type for entry in shown))
     parts = ["<nav>"]
     if path:

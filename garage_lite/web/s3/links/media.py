@@ -14,7 +14,7 @@ from garage_lite.web.media_types import TYPES
 IMAGES: Final = ("png", "jpg", "jpeg", "jfif", "gif", "webp", "avif", "bmp", "heic", "heif")
 VIDEOS: Final = ("mp4", "m4v", "webm", "ogv", "mov")
 SMALL_BYTES: Final = 24 * KIB
-"""An image of up to this size serves as its own thumbnail."""
+"""An image of up to this size serves as its own thumbnail, unless it is HEIC."""
 _SYSTEM_FILE: Final = re.compile(
     r"\._.*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini", re.I | re.S
 )

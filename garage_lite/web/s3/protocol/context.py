@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from garage_lite.core.model.cors import CorsDocument
 from garage_lite.core.model.lifecycle import Calendar
@@ -15,6 +16,9 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.s3.protocol.link_state import LinkState
+
+if TYPE_CHECKING:
+    from garage_lite.web.converter import Converter
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,5 +70,7 @@ class S3Context:
     """Adds the names of the nodes that an error message mentions."""
     is_ready: Callable[[], bool] = lambda: False
     """Returns whether enough nodes are up for reads and writes."""
+    converter: Callable[[], Converter | None] = field(default=lambda: None, kw_only=True)
+    """Returns the client of the thumbnail service, if this machine has one that works."""
     metrics: Callable[[], Awaitable[str]] | None = None
     """Returns the node's metrics. It is None unless they are public on this endpoint."""

@@ -20,7 +20,7 @@ _HEADERS: Final = (
 
 
 def thumbnail_response(header: Header, id_: str, image: bytes) -> HttpResponse:
-    """Return the whole response for a result of `Files.thumbnail`. Raises S3Error (412)."""
+    """Return the whole response for a thumbnail. `id_` names it in hex. Raises S3Error (412)."""
     name = VersionId(bytes.fromhex(id_))
     version = ObjectVersion(placeholder_timestamp(name), VersionKind.INLINE, 0, len(image), name)
     delivery = delivery_of(header, version, with_range=False)

@@ -2,18 +2,19 @@
 
 export const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
+export function withUrl(blob, use) {
+  const url = URL.createObjectURL(blob);
+  return use(url).finally(() => URL.revokeObjectURL(url));
+}
+
 const styles = new Map();
 
 /** Add a style sheet to the page, once. `path` is relative to this module. */
 export function loadStyle(path) {
   const load = (resolve, reject) => {
     const nonce = document.querySelector("script[nonce]")?.nonce ?? "";
-    const link = element("link", {
-      rel: "stylesheet",
-      nonce,
-      href: new URL(path, import.meta.url),
-    });
-    link.onload = resolve;
+    const href = new URL(path, import.meta.url);
+    const link = element("link", { rel: "stylesheet", nonce, href, onload: resolve });
     link.onerror = () => {
       link.remove();
       styles.delete(path);

@@ -6,7 +6,7 @@ const VIDEO = /\.(mp4|m4v|webm|ogv|mov)$/i;
 const SYSTEM_FILE = /(^|\/)(\._[^/]*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini)$/i;
 
 /** An image of up to this size serves as its own thumbnail. */
-export const SMALL_BYTES = 24 * 1024;
+const SMALL_BYTES = 24 * 1024;
 
 /** Whether macOS or Windows put this file in a folder. `._IMG_1.JPG` holds attributes, no image. */
 export const isSystemFile = (key) => SYSTEM_FILE.test(key);
@@ -21,4 +21,4 @@ export function mediaKind({ key, size }) {
 }
 
 export const needsThumbnail = (file) =>
-  mediaKind(file) === "video" || (mediaKind(file) === "image" && file.size > SMALL_BYTES);
+  mediaKind(file) && (file.size > SMALL_BYTES || VIDEO.test(file.key) || isHeic(file.key));

@@ -1,16 +1,12 @@
 // Adds lazy thumbnails, the viewer and endless scrolling to a share link's page of tiles, which
 // web/s3/links/album.py renders. Without this script, each tile is a plain link.
-import { loadStyle } from "./dom.js";
+import { element, loadStyle } from "./dom.js";
 import { Tiles } from "./tiles.js";
 
 const VIEWER = "viewer";
 const list = document.querySelector(".tiles");
 const next = document.querySelector("a[rel=next]");
 const isSingle = list.classList.contains("single");
-const dates = new Intl.DateTimeFormat(navigator.languages, {
-  dateStyle: "medium",
-  timeStyle: "short",
-});
 const tiles = new Tiles();
 const photos = [];
 let viewer = null;
@@ -22,10 +18,8 @@ const hasMore = () => Boolean(next?.isConnected);
 function register(item) {
   const link = item.querySelector("a[data-source]");
   if (!link) return;
-  const { modified, size, ...data } = link.dataset;
-  const details = `${dates.format(Number(modified))} · ${size}`;
   const frame = link.querySelector(".thumbnail");
-  const photo = { ...data, ...frame.dataset, name: link.lastChild.textContent, details, link };
+  const photo = { ...link.dataset, ...frame.dataset, name: link.lastChild.textContent, link };
   const index = photos.push(photo) - 1;
   // The viewer opens at once for a single photo, and so loads the original anyway.
   const own = isSingle && photo.kind === "image" ? { thumbnail: photo.source } : {};
@@ -64,7 +58,7 @@ async function more() {
     .catch(() => false);
   isLoading = false;
   if (!text) return;
-  const { content } = Object.assign(document.createElement("template"), { innerHTML: text });
+  const { content } = element("template", { innerHTML: text });
   for (const item of content.querySelectorAll(".tiles > li")) {
     item.querySelector("noscript")?.remove();
     register(list.appendChild(item));

@@ -1,4 +1,5 @@
-// Makes the thumbnail of a photo or video. The node has no image library, so browsers do this.
+// Makes the thumbnail of a photo or video in the browser.
+import { element, withUrl } from "./dom.js";
 
 /** A screen has up to about 50 tiles, and should load less than 1.5 MB. */
 const BYTES_MAX = 20 * 1024;
@@ -30,7 +31,7 @@ function scaled({ width, height }, side) {
 
 async function encode(picture, size) {
   for (const [side, quality] of ATTEMPTS) {
-    const canvas = Object.assign(document.createElement("canvas"), scaled(size, side));
+    const canvas = element("canvas", scaled(size, side));
     const context = canvas.getContext("2d");
     context.fillStyle = "#fff";
     context.fillRect(0, 0, canvas.width, canvas.height);
@@ -51,32 +52,20 @@ async function encode(picture, size) {
 /** Resolve to whether `target` fires the event `name` before an error. */
 const fires = (target, name, signal) =>
   new Promise((resolve) => {
-    target.addEventListener(name, () => resolve(true), { once: true });
-    target.addEventListener("error", () => resolve(false), { once: true });
-    signal?.addEventListener("abort", () => resolve(false), { once: true });
+    target.addEventListener(name, () => resolve(true));
+    target.addEventListener("error", () => resolve(false));
+    signal?.addEventListener("abort", () => resolve(false));
   });
-
-async function withUrl(blob, use) {
-  const url = URL.createObjectURL(blob);
-  try {
-    return await use(url);
-  } finally {
-    URL.revokeObjectURL(url);
-  }
-}
 
 /**
  * Return {blob, width, height}, with the size of the upright original, or null if this browser
  * cannot decode the Blob `file`.
  */
 export async function imageThumbnail(file) {
-  const size = await withUrl(file, async (src) => {
-    const image = Object.assign(new Image(), { src });
-    return (
-      (await fires(image, "load")) && { width: image.naturalWidth, height: image.naturalHeight }
-    );
-  });
-  if (!size || size.width * size.height > PIXELS_MAX) return null;
+  const image = new Image();
+  const isLoaded = await withUrl(file, (src) => fires(Object.assign(image, { src }), "load"));
+  const size = { width: image.naturalWidth, height: image.naturalHeight };
+  if (!isLoaded || size.width * size.height > PIXELS_MAX) return null;
   const { width: resizeWidth, height: resizeHeight } = scaled(size, 2 * ATTEMPTS[0][0]);
   const options = { resizeWidth, resizeHeight, resizeQuality: "medium" };
   const bitmap = await createImageBitmap(file, options).catch(() => null);
@@ -86,9 +75,13 @@ export async function imageThumbnail(file) {
 /** The same for a frame near the start of a video, which is a Blob or a URL that serves ranges. */
 export async function videoThumbnail(source) {
   if (source instanceof Blob) return withUrl(source, videoThumbnail);
-  const video = document.createElement("video");
   const signal = AbortSignal.timeout(VIDEO_MS);
-  Object.assign(video, { muted: true, playsInline: true, preload: "metadata", src: source });
+  const video = element("video", {
+    muted: true,
+    playsInline: true,
+    preload: "metadata",
+    src: source,
+  });
   try {
     if (!(await fires(video, "loadedmetadata", signal)) || !video.videoWidth) return null;
     video.currentTime = Math.min(0.5, video.duration / 2); // The first frame is often black.

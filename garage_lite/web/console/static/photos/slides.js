@@ -76,9 +76,9 @@ function problemOf(photo, texts) {
 
 /**
  * Load the photo on the screen first, and then only the next one, so that a slow link is not shared
- * with photos that the user has passed. `shown(photo)` is called for each that has loaded.
+ * with photos that the user has passed.
  */
-export function showPhotos(viewer, texts, shown) {
+export function showPhotos(viewer, texts) {
   const isWanted = ({ index }) =>
     index === viewer.currIndex ||
     (index === viewer.currIndex + 1 && viewer.currSlide?.content.state === "loaded");
@@ -99,10 +99,9 @@ export function showPhotos(viewer, texts, shown) {
   viewer.on("contentDestroy", abort);
   viewer.on("change", loadWanted);
   viewer.on("afterSetContent", ({ slide }) => correctShape(slide));
-  viewer.on("loadComplete", ({ slide, content, isError }) => {
+  viewer.on("loadComplete", ({ slide, isError }) => {
     if (isError) return layOut(slide, { width: 0, height: 0 });
     correctShape(slide);
-    shown(content.data.photo);
     return loadWanted();
   });
 }
@@ -118,13 +117,12 @@ export function showVideos(viewer, texts) {
     video.load();
   };
   viewer.on("contentLoad", (event) => {
-    if (event.content.type !== "video") return;
+    const { content } = event;
+    if (content.type !== "video") return;
     event.preventDefault();
-    event.content.element = element("div", { className: "pswp__content viewer-video" });
-    if (event.content.data.photo.thumbnail)
-      event.content.element.append(
-        element("video", { poster: event.content.data.photo.thumbnail }),
-      );
+    const poster = content.data.photo.thumbnail;
+    content.element = element("div", { className: "pswp__content viewer-video" });
+    if (poster) content.element.append(element("video", { poster }));
   });
   viewer.on("contentActivate", ({ content }) => {
     if (content.type !== "video") return;

@@ -1,9 +1,10 @@
 // Fills the tiles of a grid as they scroll into view, in the console and on the pages of links.
 //
-// A photo is {name, details, kind, source, download, thumbnail, width, height}. `source`, `download`
-// and `thumbnail` are URLs. A tile shows the thumbnail, or else the preview in a JPEG file, or else
-// its icon. This module never downloads an original. It does not use loading="lazy", with which
-// browsers fetch several screens ahead.
+// A photo is {name, details, kind, source, download, thumbnail, converted, width, height}. A tile
+// shows the URL `thumbnail`, or else `converted`, which the node makes, or else the preview in a JPEG
+// file, or else its icon. This module never downloads an original. It does not use loading="lazy",
+// with which browsers fetch several screens ahead.
+import { element, withUrl } from "./dom.js";
 import { findPreview } from "./exif.js";
 
 const REQUESTS = 4;
@@ -14,10 +15,12 @@ const PREVIEW_BYTES = 1_000_000;
 const mayHavePreview = ({ name }) => /\.(jpe?g|jfif)$/i.test(name);
 
 export class Tiles {
-  /** For each frame: {photo, state, preview}. The states are new, loading, postponed, plain, drawn. */
+  /** By frame: {photo, state, preview}. States: new, loading, missing, postponed, plain, drawn. */
   #tiles = new Map();
   #visible = new Set();
   #running = 0;
+  /** The node converts one photo at a time. More requests would only hold connections. */
+  #isConverting = false;
   #previewBytes = 0;
   #stop = new AbortController();
   #observer;
@@ -34,10 +37,7 @@ export class Tiles {
       this.#startNext();
     };
     this.#observer = new IntersectionObserver(moved, { rootMargin: MARGIN });
-    addEventListener("scroll", () => this.#scrolled(), {
-      passive: true,
-      signal: this.#stop.signal,
-    });
+    addEventListener("scroll", () => this.#scrolled(), { signal: this.#stop.signal });
   }
 
   /** Show `photo` in the element `frame` once that is in view. Returns a function that undoes this. */
@@ -64,7 +64,7 @@ export class Tiles {
 
   /** Show an image that was made for a plain tile. It has a `url`, or else a `blob`. */
   async show(tile, { url, blob }) {
-    if (await (url ? draw(tile.frame, url) : drawBlob(tile.frame, blob))) tile.state = "drawn";
+    if (await draw(tile.frame, url ?? blob)) tile.state = "drawn";
   }
 
   #inView(state) {
@@ -80,16 +80,20 @@ export class Tiles {
   #startNext() {
     const fits = ({ preview }) => this.#previewBytes + preview.length <= PREVIEW_BYTES;
     while (this.#running < REQUESTS) {
-      const tile = this.#inView("new")[0] ?? this.#inView("postponed").find(fits);
+      const tile =
+        this.#inView("missing").find(() => !this.#isConverting) ??
+        this.#inView("new")[0] ??
+        this.#inView("postponed").find(fits);
       if (!tile) break;
+      const { state } = tile;
       tile.state = "loading";
       this.#running += 1;
       // A tile whose picture cannot be loaded keeps its icon. The viewer says what is wrong.
-      this.#load(tile)
+      this.#load(tile, state)
         .catch(() => "plain")
-        .then((state) => {
-          tile.state = state;
-          if (state !== "postponed") tile.preview = null;
+        .then((next) => {
+          tile.state = next;
+          if (next !== "postponed") tile.preview = null;
           this.#running -= 1;
           this.#startNext();
         });
@@ -98,22 +102,33 @@ export class Tiles {
   }
 
   /** Return the tile's next state. */
-  async #load(tile) {
+  async #load(tile, state) {
     const { frame, photo } = tile;
-    if (!tile.preview && photo.thumbnail && (await draw(frame, photo.thumbnail))) return "drawn";
-    if (mayHavePreview(photo)) tile.preview ??= await findPreview(photo.source, this.#stop.signal);
+    const { signal } = this.#stop;
+    if (state === "new") {
+      if (photo.thumbnail && (await draw(frame, photo.thumbnail))) return "drawn";
+      if (photo.converted) return "missing";
+    } else if (state === "missing") {
+      this.#isConverting = true;
+      const made = await fetch(photo.converted, { signal }).finally(
+        () => (this.#isConverting = false),
+      );
+      if (made.ok && (await draw(frame, await made.blob()))) return "drawn";
+    }
+    if (mayHavePreview(photo)) tile.preview ??= await findPreview(photo.source, signal);
     const { preview } = tile;
     if (!preview) return "plain";
     if (this.#previewBytes + preview.length > PREVIEW_BYTES) return "postponed";
     this.#previewBytes += preview.length;
-    return (await drawBlob(frame, await preview.load(), preview.matrix)) ? "drawn" : "plain";
+    return (await draw(frame, await preview.load(), preview.matrix)) ? "drawn" : "plain";
   }
 }
 
-/** Put an image in the frame once it has loaded. Resolves to whether it could be decoded. */
-function draw(frame, url, matrix) {
+/** Put a URL or Blob in the frame once it has loaded. Resolves to whether it could be decoded. */
+function draw(frame, src, matrix) {
+  if (src instanceof Blob) return withUrl(src, (url) => draw(frame, url, matrix));
   return new Promise((resolve) => {
-    const image = Object.assign(new Image(), { alt: "", decoding: "async", src: url });
+    const image = element("img", { alt: "", decoding: "async", src });
     if (matrix) image.style.transform = `matrix(${matrix},0,0)`;
     image.onerror = () => resolve(false);
     image.onload = () => {
@@ -122,9 +137,4 @@ function draw(frame, url, matrix) {
       resolve(true);
     };
   });
-}
-
-function drawBlob(frame, blob, matrix) {
-  const url = URL.createObjectURL(blob);
-  return draw(frame, url, matrix).finally(() => URL.revokeObjectURL(url));
 }

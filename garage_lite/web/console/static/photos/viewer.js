@@ -54,7 +54,7 @@ function addControls(viewer, texts, actions) {
  * `update(photos, hasMore)`. `actions` maps the names of further buttons to functions of a photo.
  * `closed(photo)` is called with the last photo if the user closes the viewer.
  */
-export function openViewer({ photos, index, hasMore, more, texts, actions = {}, shown, closed }) {
+export function openViewer({ photos, index, hasMore, more, texts, actions = {}, closed }) {
   const viewer = new PhotoSwipe({
     index,
     loop: false,
@@ -73,7 +73,7 @@ export function openViewer({ photos, index, hasMore, more, texts, actions = {}, 
   });
   viewer.addFilter("numItems", () => photos.length);
   viewer.addFilter("itemData", (data, at) => (photos[at] ? slideData(photos[at]) : data));
-  showPhotos(viewer, texts, (photo) => shown?.(photo));
+  showPhotos(viewer, texts);
   showVideos(viewer, texts);
   viewer.on("uiRegister", () => {
     addControls(viewer, texts, actions);

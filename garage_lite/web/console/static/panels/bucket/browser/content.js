@@ -1,7 +1,8 @@
 // The addresses of a file's content, its kind, and downloads of archives.
 import { request } from "../../../api.js";
-import { mediaKind, needsThumbnail } from "../../../photos/kinds.js";
-import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
+import { element } from "../../../photos/dom.js";
+import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
+import { bytes, sanitizeName, t } from "../../../texts.js";
 
 const KINDS = {
   audio: /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i,
@@ -14,22 +15,24 @@ export const kindOf = (key) => Object.keys(KINDS).find((kind) => KINDS[kind].tes
 export const contentOf = (bucket, key, view) =>
   `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;
 
-export const thumbnailOf = (bucket, key, { id }) =>
-  `/api/objects/${bucket}/thumbnail?${new URLSearchParams({ key, id })}`;
+export const thumbnailOf = (bucket, query) =>
+  `/api/objects/${bucket}/thumbnail?${new URLSearchParams(query)}`;
 
 /** Describe an entry for the grid and the viewer. Its URLs name the content, so browsers keep it. */
 export function photoOf(bucket, entry) {
-  const { key, content, thumbnail } = entry;
-  const source = `${contentOf(bucket, key, "media")}&${new URLSearchParams({ content })}`;
+  const { key, content, thumbnail, converts } = entry;
+  const view = converts && isHeic(key) ? "screen" : "media";
+  const source = `${contentOf(bucket, key, view)}&content=${content}`;
   const own = needsThumbnail(entry) ? null : source;
   return {
     entry,
     name: sanitizeName(key.split("/").at(-1)),
-    details: `${dateTime(entry.modified)} · ${bytes(entry.size)}`,
+    details: bytes(entry.size),
     kind: mediaKind(entry),
     source,
     download: contentOf(bucket, key),
-    thumbnail: thumbnail ? thumbnailOf(bucket, key, thumbnail) : own,
+    thumbnail: thumbnail ? thumbnailOf(bucket, { key, id: thumbnail.id }) : own,
+    converted: converts && thumbnailOf(bucket, { key, content }),
     width: thumbnail?.width,
     height: thumbnail?.height,
   };
@@ -38,8 +41,6 @@ export function photoOf(bucket, entry) {
 /** The node accepts 256 KiB in one form. */
 const FORM_BYTES = 250_000;
 const FRAME = "archive-download";
-
-const element = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
 /**
  * Download the value of a selection in `folder`, or else all of the folder, as a zip archive.

@@ -1,15 +1,14 @@
-// The grid view. For those who may write, it also makes the thumbnails that are missing.
+// The grid view. For those who may write, it makes the thumbnails that the node does not.
 import { Notice } from "../../../parts/status.js";
 import { loadStyle } from "../../../photos/dom.js";
 import { isSystemFile, mediaKind } from "../../../photos/kinds.js";
 import { Tiles } from "../../../photos/tiles.js";
 import { bytes, t } from "../../../texts.js";
-import { mayWrite } from "../../../user.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../../view.js";
 import { photoOf } from "./content.js";
 import { isFolder } from "./folder.js";
 import { ActionsButton, EntryLink, SelectBox } from "./list.js";
-import { canMake, costOf, isKnown, thumbnailFor } from "./thumbnails.js";
+import { canMake, costOf, thumbnailFor } from "./thumbnails.js";
 
 /** The grid asks before it downloads more originals than this: 20 seconds of a 10 Mbps link. */
 const FIRST_BUDGET_BYTES = 25_000_000;
@@ -42,11 +41,9 @@ class Maker {
 
   #startNext() {
     if (this.#download || this.#isPaused) return;
-    const cost = ({ photo }) => (isKnown(this.bucket.id, photo.entry) ? 0 : costOf(photo.entry));
-    const waiting = this.tiles
-      .plain()
-      .filter((tile) => !this.#tried.has(tile))
-      .filter(({ photo: { entry } }) => canMake(entry) && mayWrite(this.bucket, entry.key));
+    const cost = ({ photo }) => costOf(this.bucket, photo.entry);
+    const isLeft = (tile) => !this.#tried.has(tile) && canMake(this.bucket, tile.photo.entry);
+    const waiting = this.tiles.plain().filter(isLeft);
     const tile = waiting.find((each) => cost(each) <= this.#allowed);
     this.setWaitingBytes(tile ? 0 : waiting.reduce((sum, each) => sum + cost(each), 0));
     if (!tile) return;
@@ -58,11 +55,12 @@ class Maker {
     const { signal } = (this.#download = new AbortController());
     this.#tried.add(tile);
     try {
-      const made = await thumbnailFor(this.bucket.id, tile.photo.entry, signal);
+      const made = await thumbnailFor(this.bucket, tile.photo.entry, signal);
       if (made) await this.tiles.show(tile, made);
     } catch (error) {
-      // The tile keeps its icon, and the viewer says what is wrong with the file.
-      if (signal.aborted) this.#tried.delete(tile);
+      // The tile keeps its icon, and the viewer says what is wrong with the file. After a 501,
+      // the browser makes what the node could not.
+      if (signal.aborted || error.status === 501) this.#tried.delete(tile);
       else console.warn(error);
     }
     this.#download = null;

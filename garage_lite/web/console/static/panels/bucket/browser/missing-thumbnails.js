@@ -1,5 +1,5 @@
-// Makes the thumbnails that a shared folder lacks, since its visitors cannot make them. The work is
-// shown in the dialog, and continues in the corner of the page when the dialog is closed.
+// Makes the thumbnails that a shared folder lacks. The work is shown in the dialog, and continues
+// in the corner of the page when the dialog is closed.
 import { ErrorNotice, Notice, ProgressBar } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
@@ -86,15 +86,13 @@ function Progress({ run }) {
       <div class="spread"><p class="soft" role="status">${text}</p>
         <${Button} text="browser.stop" act=${() => run.stop()} /></div></div>`;
   }
-  const offer = t(run.hasMore ? "photos.missing_more" : "photos.missing", {
-    n: missing.length,
-    size: bytes(run.cost),
-  });
+  const lack = t(run.hasMore ? "photos.missing_more" : "photos.missing", { n: missing.length });
+  const cost = run.cost > 0 && t("photos.cost", { size: bytes(run.cost) });
   return html`
     ${made > 0 && html`<${Notice} kind="good">${t("photos.made", { n: made })}<//>`}
     ${failed > 0 && html`<${Notice}>${t("photos.not_made", { n: failed })}<//>`}
     <${ErrorNotice} error=${error} />
-    ${missing.length > 0 && html`<${Notice} kind="warn">${offer}<//>`}
+    ${missing.length > 0 && html`<${Notice} kind="warn">${lack} ${cost}<//>`}
     ${state === "waiting" && html`<div><${Button} text="photos.make" act=${() => run.start()} /></div>`}`;
 }
 

@@ -3,10 +3,9 @@ import { withToast } from "../../../parts/toasts.js";
 import { loadStyle } from "../../../photos/dom.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { t } from "../../../texts.js";
-import { isReadOnly, mayWrite } from "../../../user.js";
+import { isReadOnly } from "../../../user.js";
 import { html, useEffect, useLayoutEffect, useRef } from "../../../view.js";
 import { photoOf } from "./content.js";
-import { canMake, thumbnailFor } from "./thumbnails.js";
 
 const TEXTS = `actions close denied download failed full_screen gone logged_out next no_heic
   no_image no_video not_loaded previous share zoom`.split(/\s+/);
@@ -58,11 +57,6 @@ export function PhotoViewer({ bucket, object, folder, open, close }) {
           ...(!isReadOnly() && { share: ({ entry }) => open("share", entry) }),
           actions: ({ entry }) => open("actions", entry),
         },
-        // The original is in the browser's cache now, so its thumbnail costs no download.
-        shown: ({ entry }) =>
-          canMake(entry) &&
-          mayWrite(bucket, entry.key) &&
-          thumbnailFor(bucket.id, entry).catch(console.warn),
         closed: close,
       });
     };

@@ -1,7 +1,7 @@
 // Makes the thumbnails that a folder and its subfolders lack.
 import { request } from "../../../api.js";
-import { mayWrite } from "../../../user.js";
-import { canMake, costOf, isKnown, thumbnailFor } from "./thumbnails.js";
+import { needsThumbnail } from "../../../photos/kinds.js";
+import { canMake, costOf, thumbnailFor } from "./thumbnails.js";
 
 /** One batch covers this many pages of 200 entries. */
 const PAGES = 25;
@@ -40,8 +40,7 @@ export class ThumbnailRun {
 
   /** The bytes that the rest of this batch downloads. */
   get cost() {
-    const unknown = this.missing.filter((entry) => !isKnown(this.bucket.id, entry));
-    return unknown.reduce((sum, entry) => sum + costOf(entry), 0);
+    return this.missing.reduce((sum, entry) => sum + costOf(this.bucket, entry), 0);
   }
 
   /** Start or continue. The files that were found so far are made without a question. */
@@ -87,24 +86,23 @@ export class ThumbnailRun {
   }
 
   #make(entry, signal) {
-    const make = () => thumbnailFor(this.bucket.id, entry, signal);
+    const make = () => thumbnailFor(this.bucket, entry, signal);
     // The grid may have begun the same download, and cancels it when it is left.
     const again = (error) =>
       error.name === "AbortError" && !signal.aborted ? make() : Promise.reject(error);
-    return canMake(entry) && make().catch(again);
+    return canMake(this.bucket, entry) && make().catch(again);
   }
 
   /** Changes nothing if it fails or is stopped. */
   async #findBatch(signal) {
-    const { bucket } = this;
     const [places, missing] = [[...this.#places], []];
     for (let pages = 0; pages < PAGES && places.length; pages++) {
       const query = places.pop();
-      const path = `/api/objects/${bucket.id}`;
+      const path = `/api/objects/${this.bucket.id}`;
       const { folders, objects, next } = await request(path, { query, signal });
       if (next) places.push({ ...query, after: next });
       places.push(...folders.reverse().map((prefix) => ({ prefix })));
-      missing.push(...objects.filter((entry) => canMake(entry) && mayWrite(bucket, entry.key)));
+      missing.push(...objects.filter((entry) => !entry.thumbnail && needsThumbnail(entry)));
     }
     signal.throwIfAborted();
     this.#places = places;

@@ -1,7 +1,8 @@
-// Makes thumbnails for stored files and gives them to the node, which keeps them with the files.
-import { ApiError, consoleHeaders, responseError } from "../../../api.js";
+// Makes thumbnails for stored files and gives them to the node, or has the node make them.
+import { ApiError, consoleHeaders, request, responseError } from "../../../api.js";
 import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
 import { imageThumbnail, videoThumbnail } from "../../../photos/make.js";
+import { mayWrite } from "../../../user.js";
 import { photoOf, thumbnailOf } from "./content.js";
 
 /** A larger image is not downloaded for its thumbnail. */
@@ -13,6 +14,7 @@ const RESULTS_MAX = 5000;
 /** The promised thumbnail of each content, since the listing on the screen may be older. */
 const results = new Map();
 let decodesHeic = null;
+let hasService = true;
 /** A video that the browser is slow to open must not hold up the photos, so each kind has a queue. */
 const queues = { image: Promise.resolve(), video: Promise.resolve() };
 let uploading = 0;
@@ -40,14 +42,13 @@ function decode(kind, source) {
  * cluster has an older node. Return null if the file has changed or gone.
  */
 async function store(bucket, { key, content }, { blob, width, height }) {
-  const query = new URLSearchParams({ key, content, width, height });
-  const response = await fetch(`/api/objects/${bucket}/thumbnail?${query}`, {
+  const response = await fetch(thumbnailOf(bucket, { key, content, width, height }), {
     method: "PUT",
     headers: { "X-Garage-Lite": "1" },
     body: blob,
   });
-  if (response.ok) return { url: thumbnailOf(bucket, key, (await response.json()).thumbnail) };
-  return response.status === 404 || response.status === 412 ? null : { blob };
+  if (!response.ok) return response.status === 404 || response.status === 412 ? null : { blob };
+  return { url: thumbnailOf(bucket, { key, id: (await response.json()).thumbnail.id }) };
 }
 
 /** Make the thumbnail of a local file while it is sent. `sent` resolves to the upload's response. */
@@ -67,24 +68,30 @@ export async function keepUploaded(bucket, key, file, sent) {
   ).finally(() => (uploading -= 1));
 }
 
-/** Whether `thumbnailFor` downloads nothing for this entry. */
-export const isKnown = (bucket, entry) => results.has(idOf(bucket, entry));
+const isForNode = (entry) => entry.converts && hasService;
 
-/** Whether the entry lacks a thumbnail that this browser may be able to make. */
-export const canMake = (entry) =>
+const readBytes = (entry) =>
+  mediaKind(entry) === "video" ? Math.min(entry.size, VIDEO_BYTES) : entry.size;
+
+/** Whether the entry lacks a thumbnail that `thumbnailFor` may be able to make. */
+export const canMake = (bucket, entry) =>
   !entry.thumbnail &&
   needsThumbnail(entry) &&
-  costOf(entry) <= IMAGE_BYTES &&
-  !(isHeic(entry.key) && decodesHeic === false);
+  (isForNode(entry) ||
+    (mayWrite(bucket, entry.key) &&
+      readBytes(entry) <= IMAGE_BYTES &&
+      !(isHeic(entry.key) && decodesHeic === false)));
 
 /** The bytes that making the thumbnail downloads. */
-export const costOf = (entry) =>
-  mediaKind(entry) === "video" ? Math.min(entry.size, VIDEO_BYTES) : entry.size;
+export const costOf = (bucket, entry) =>
+  canMake(bucket, entry) && !isForNode(entry) && !results.has(idOf(bucket.id, entry))
+    ? readBytes(entry)
+    : 0;
 
 async function download(url, size, signal) {
   const headers = consoleHeaders();
   const response = await fetch(url, { headers, signal, priority: "low" }).catch((error) => {
-    throw signal?.aborted ? error : new ApiError(0, "Unreachable", error.message);
+    throw signal.aborted ? error : new ApiError(0, "Unreachable", error.message);
   });
   if (response.ok && !(response.headers.get("Content-Length") > size)) return response.blob();
   if (!response.ok && response.status !== 404 && response.status !== 403)
@@ -93,22 +100,29 @@ async function download(url, size, signal) {
   return null;
 }
 
-async function makeFromNode(bucket, entry, signal) {
-  const { kind, source } = photoOf(bucket, entry);
-  if (kind === "video") return decode(kind, source);
-  const file = await download(source, entry.size, signal);
+async function makeHere(bucket, entry, signal) {
+  const { kind, source } = photoOf(bucket, { ...entry, converts: false });
+  const file = kind === "video" ? source : await download(source, entry.size, signal);
   const made = file && (await decode(kind, file));
   if (file && isHeic(entry.key)) decodesHeic ||= Boolean(made);
-  return made;
+  return made && store(bucket, entry, made);
 }
 
-/** Return the result of `store`, or null if this browser cannot decode the file. */
-export function thumbnailFor(bucket, entry, signal) {
-  const make = async () => {
-    const made = await makeFromNode(bucket, entry, signal);
-    return made && store(bucket, entry, made);
-  };
-  return results.get(idOf(bucket, entry)) ?? remember(bucket, entry, make());
+async function askNode(bucket, { key, content }, signal) {
+  const url = thumbnailOf(bucket, { key, content });
+  try {
+    return (await request(url, { method: "POST", signal })).thumbnail ? { url } : {};
+  } catch (error) {
+    if (error.status === 501) hasService = false;
+    if (error.status >= 400 && error.status < 500) return null;
+    throw error;
+  }
+}
+
+/** Return what `store` does, or null if the file cannot be decoded. */
+export function thumbnailFor({ id }, entry, signal) {
+  if (isForNode(entry)) return askNode(id, entry, signal);
+  return results.get(idOf(id, entry)) ?? remember(id, entry, makeHere(id, entry, signal));
 }
 
 addEventListener("beforeunload", (event) => uploading && event.preventDefault());
