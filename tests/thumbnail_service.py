@@ -32,11 +32,15 @@ def photo(width: int, height: int, target: str = ".jpg[strip]") -> bytes:
         return made.with_name(made.name.partition("[")[0]).read_bytes()
 
 
-def run_libvips(connection: socket.socket) -> None:
-    """Run the shipped unit's command, without its sandbox."""
+def unit_command() -> list[str]:
+    """Return the shipped unit's command with its environment, but without its sandbox."""
     unit = (UNITS / "garage-lite-thumbnail@.service").read_text().replace("\\\n", " ")
     script = re.search("ExecStart=-/bin/sh -c '(.*)'", unit)[1].replace("$$", "$")
-    subprocess.run(["sh", "-c", script], stdin=connection, stdout=connection, check=False)
+    return ["env", *re.search("(?m)^Environment=(.*)", unit)[1].split(), "sh", "-c", script]
+
+
+def run_libvips(connection: socket.socket) -> None:
+    subprocess.run(unit_command(), stdin=connection, stdout=connection, check=False)
 
 
 class StandIn:

@@ -44,6 +44,7 @@ EXPOSURE_MAX: Final = 1.5
 CARETAKER_EXPOSURE_MAX: Final = 2.4
 """It runs as root, and without PrivateNetwork, which would hide the Wi-Fi adapter from it."""
 CARETAKER: Final = "/run/garage-lite-caretaker.socket"
+THUMBNAILS: Final = "/run/garage-lite-thumbnail.socket"
 CONSOLE: Final = "http://127.0.0.1"
 OBJECT: Final = "http://127.0.0.1:3900/kept/object"
 BACKUP: Final = "/mnt/garage-backup"
@@ -190,6 +191,13 @@ def check_caretaker(box: Box) -> None:
     exposure = _exposure(box, "garage-lite-caretaker.service")
     _require(exposure <= CARETAKER_EXPOSURE_MAX, f"the caretaker's exposure is {exposure}")
     print(f"  the caretaker answers the node alone; exposure {exposure}", flush=True)
+
+
+def check_thumbnail_socket(box: Box) -> None:
+    """It listens for the node alone. tests/packaging/test_thumbnail_service.py tests the rest."""
+    owner = box.run("stat", "--format=%U %a", THUMBNAILS).split()
+    _require(owner == ["garage-lite", "600"], f"{THUMBNAILS} belongs to {owner}")
+    box.run("grep", "--quiet", THUMBNAILS, "/proc/net/unix")
 
 
 def _exposure(box: Box, unit: str) -> float:
@@ -345,6 +353,7 @@ def check_updates(root: Path) -> Stored:
         box.run("dpkg", "--install", "/opt/older.deb")
         check_installed(box)
         check_caretaker(box)
+        check_thumbnail_socket(box)
         password = set_up(box)
         stored = Stored(store_object(box), box.run("cat", "/etc/debian_version"))
         check_backup(box, stored)
@@ -353,6 +362,7 @@ def check_updates(root: Path) -> Stored:
         upgrade_by_apt(box)
         _require("0.0.1" not in box.run("dpkg-query", "--show", "garage-lite"), "not upgraded")
         stored.check(box, "an upgrade")
+        check_thumbnail_socket(box)
         _require(SETTING in box.run("cat", "/etc/default/garage-lite"), "an upgrade lost a setting")
         print("  upgraded by apt, the object is there", flush=True)
         if not (root / "opt" / "next.update").exists():

@@ -8,9 +8,13 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
+from tests import process
 from tests.e2e.browser import NAME, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
+from tests.e2e.conftest import ConsoleNode
 from tests.e2e.photos import Traffic, noisy, video, with_exif
+from tests.thumbnail_service import SOCKET_VARIABLE, run_libvips, stand_in
+from tests.thumbnail_service import photo as made_photo
 from tests.waiting import until
 
 DESKTOP = {"viewport": {"width": 1280, "height": 800}}
@@ -338,6 +342,7 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
         album.put(
             {"1.jpg": photo, "2.heic": HEIC, "day/3.jpg": photo, "day/4.webm": video(page, 9)}
         )
+        album.put({"5.heic": HEIC})
         album.open(page, "list")
         if device is PHONE:
             page.get_by_role("button", name="More options", exact=True).click()
@@ -345,7 +350,7 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
         page.get_by_role("button", name="Create link").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("3 thumbnails made")
-        expect(dialog).to_contain_text("No thumbnail could be made for 1 file")
+        expect(dialog).to_contain_text("No thumbnail could be made for 2 files")
         check_accessible(page)
         assert [*album.thumbnails(), *album.thumbnails("day/")] == [
             "1.jpg",
@@ -603,3 +608,84 @@ def test_link_pages_use_the_visitor_s_region(browser, album, locale, zone, expec
             expect(page.locator("time")).to_have_text(re.compile(expected))
             minute = page.evaluate("(ms) => new Date(ms).getMinutes()", link["until"])
             expect(page.locator("time")).to_contain_text(f":{minute:02}")
+
+
+@pytest.fixture
+def box(tmp_path, monkeypatch):
+    """An album on a node whose thumbnail service runs libvips."""
+    with stand_in() as service:
+        monkeypatch.setitem(process.NODE_ENVIRONMENT, SOCKET_VARIABLE, service.path)
+        service.behave = run_libvips
+        with ConsoleNode(tmp_path).running() as node:
+            node.claim()
+            album = Album(node, "phone")
+            album.service = service
+            yield album
+
+
+@pytest.mark.parametrize(("place", "device"), [("console", DESKTOP), ("link", PHONE)])
+def test_a_phone_s_photos_have_pictures(browser, box, place, device):
+    with opened(browser, **device) as (page, seen):
+        seen.tolerated.append("400 (Bad Request)")
+        jpeg, heic = noisy(page, 1600, 1200, top="blue"), made_photo(800, 600, ".heic")
+        box.put({"1.jpg": jpeg[:99_000], "2.jpg": with_exif(jpeg, b"", 6), "3.HEIC": heic})
+        box.put({"4.heic": HEIC, "5.png": noisy(page, 400, 300, "png")})
+        traffic = Traffic(page)
+        box.show(page, place)
+        expect(page.locator(".drawn")).to_have_count(3, timeout=60_000)
+        assert list(box.thumbnails()) == ["2.jpg", "3.HEIC", "5.png"]
+        assert tile(page, "2.jpg").locator("img").evaluate(CORNERS) == "-b-b"
+        assert sum(traffic.sizes("view=media", "?file=")) < 10_000
+        picture(page, f"box-{place}-grid", full_page=False)
+        runs = box.service.runs
+        page.reload(wait_until="networkidle")
+        expect(page.locator(".drawn")).to_have_count(3)
+        assert box.service.runs == runs
+        tile(page, "3.HEIC").click()
+        assert shown(page, "3.HEIC").evaluate(CORNERS) == "bbrr"
+        expect(page.locator(".viewer-name small")).to_have_text(re.compile(r"^[\d.]+\s\w+$"))
+        picture(page, f"box-{place}-viewer", full_page=False)
+        with page.expect_download() as download:
+            page.get_by_role("dialog").get_by_role("link", name="Download").first.click()
+        assert download.value.path().read_bytes() == heic
+        page.keyboard.press("ArrowRight")
+        expect(page.locator(SHOWN)).to_contain_text("It is a HEIC file")
+
+
+def test_a_busy_service_holds_one_connection_of_a_page(page, box):
+    photo = noisy(page, 800, 600)
+    box.put({f"{n}.jpg": photo for n in range(9)} | {"small.jpg": noisy(page, 120, 90)})
+    box.service.behave, asked = box.service.answer, []
+    box.service.may_answer.clear()
+    page.on("request", lambda request: "/thumbnail?" in request.url and asked.append(request))
+    box.open(page)
+    expect(page.locator(".drawn")).to_have_count(1)
+    tile(page, "8.jpg").click()
+    shown(page, "8.jpg")
+    assert len(asked) == 1
+    box.service.may_answer.set()
+
+
+def test_the_browser_takes_over_from_a_dead_service(watched, box):
+    page, seen = watched
+    seen.tolerated.append("501 (Not Implemented)")
+    box.put(dict.fromkeys(["1.jpg", "2.jpg"], noisy(page, 800, 600)))
+    box.service.behave = lambda connection: None
+    box.open(page)
+    expect(page.locator(".drawn")).to_have_count(2, timeout=60_000)
+    assert [each["width"] for each in box.thumbnails().values()] == [800, 800]
+
+
+def test_sharing_has_the_box_make_thumbnails_and_counts_what_is_left(watched, box):
+    page, seen = watched
+    seen.tolerated.append("400 (Bad Request)")
+    box.put({"1.jpg": noisy(page, 800, 600), "day/2.heic": made_photo(80, 60, ".heic")})
+    box.put({"3.heic": HEIC, "4.heic": HEIC, "5.mov": HEIC})
+    traffic = Traffic(page)
+    box.open(page, "list")
+    share_folder(page)
+    expect(page.get_by_role("dialog")).to_contain_text("2 thumbnails made", timeout=60_000)
+    expect(page.get_by_role("dialog")).to_contain_text("No thumbnail could be made for 3 files")
+    picture(page, "box-share", full_page=False)
+    assert [*box.thumbnails(), *box.thumbnails("day/")] == ["1.jpg", "day/2.heic"]
+    assert not traffic.sizes("jpg&view=", "heic&view=")

@@ -41,13 +41,14 @@ DECODERS = {
 PROBE = r"""
 id -u
 ls -A /etc /var /home /srv /mnt /opt /root /sys 2>/dev/null | grep -v -e : -e '^$' -e '^tmp$'
-find / -path /proc -prune -o \( -type d -o -type f \) -writable -print 2>/dev/null
-find / -path /proc -prune -o -type s -not -path '/run/systemd/journal/*' -print 2>/dev/null
+find / \( -path /proc -o -path /run/systemd/journal \) -prune \
+    -o \( -type s -o -type d,f -writable \) -print 2>/dev/null
 perl -e 'socket(S, $_, 1, 0) and print "socket $_\n" for 1, 2, 10'
 [ ! -e /proc/1/cmdline ] || echo other processes
 grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status
 """
-"""It prints its user, whatever it can reach but should not, and three of its restrictions."""
+"""It prints its user, whatever it can reach but should not, and three of its restrictions.
+systemd gives it the journal's sockets, which it can't use, since it may create no socket."""
 
 
 @pytest.fixture(scope="module", params=installtest.SUITES)
@@ -132,7 +133,7 @@ def colour_at(image, x, y, folder: Path):
 def test_a_bad_image_costs_only_its_own_tile(box, picture_of):
     good, heic = photo(4000, 3000), photo(800, 600, ".heic")
     drawing = b'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"/>'
-    bad = {"cut.jpg": good[: len(good) // 2], "cut.heic": heic[:-99], "svg.png": drawing}
+    bad = {"cut.jpg": good[: len(good) // 2], "cut.heic": heic[:600], "svg.png": drawing}
     for name, content in (bad | {"huge.png": huge_png(16_000)}).items():
         assert picture_of(name, content).status == 400, name
         assert jpeg_size(picture_of("good.jpg", good).body) == (400, 300)

@@ -13,6 +13,7 @@ from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.system import SystemClock
 from garage_lite.web import converter
+from tests.release.dataset import SSE_C
 from tests.thumbnail_images import frame, jpeg
 from tests.thumbnail_service import RESULT, stand_in
 from tests.waiting import until_async
@@ -163,7 +164,7 @@ async def test_an_abandoned_request_is_finished_only_if_it_has_begun(w):
 @pytest.mark.parametrize("versioning", ["Enabled", "Suspended"])
 async def test_a_file_that_is_replaced_meanwhile_does_not_get_the_old_picture(w, versioning):
     body = f"<VersioningConfiguration><Status>{versioning}</Status></VersioningConfiguration>"
-    assert (await w.call("PUT", "/bucket?versioning", body=body.encode())).status == 200
+    assert (await w.call("PUT", "/bucket", "versioning=", body=body.encode())).status == 200
     running, waiting = await w.held("a.jpg"), asyncio.create_task(w.tile("b.jpg"))
     await w.queued(2)
     await w.fill("in/a.jpg", "in/b.jpg")
@@ -192,6 +193,12 @@ async def test_a_failed_read_is_blamed_on_neither_the_photo_nor_the_service(w, m
     assert (await w.tile("a.jpg")).status == 503
     monkeypatch.undo()
     assert (await w.tile("a.jpg")).body == RESULT
+
+
+async def test_a_file_with_a_client_s_own_key_is_never_sent(w):
+    await w.fill("in/c.heic", headers=SSE_C)
+    assert [(await ask("c.heic")).status for ask in (w.tile, w.screen)] == [400, 400]
+    assert w.service.runs == 0
 
 
 async def test_a_visitor_gets_nothing_outside_the_link(w):

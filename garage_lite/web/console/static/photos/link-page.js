@@ -22,7 +22,7 @@ function register(item) {
   const photo = { ...link.dataset, ...frame.dataset, name: link.lastChild.textContent, link };
   const index = photos.push(photo) - 1;
   // The viewer opens at once for a single photo, and so loads the original anyway.
-  const own = isSingle && photo.kind === "image" ? { thumbnail: photo.source } : {};
+  const own = isSingle && photo.kind === "image" && { thumbnail: photo.source };
   tiles.add(frame, { ...own, ...photo });
   link.addEventListener("click", (event) => {
     if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;

@@ -27,7 +27,7 @@ export class Tiles {
   #settled;
 
   /** `settled()` is called whenever nothing is left to load for the tiles in view. */
-  constructor(settled = () => {}) {
+  constructor(settled) {
     this.#settled = settled;
     const moved = (changes) => {
       for (const { target, isIntersecting } of changes) {
@@ -98,7 +98,7 @@ export class Tiles {
           this.#startNext();
         });
     }
-    if (!this.#running) this.#settled();
+    if (!this.#running) this.#settled?.();
   }
 
   /** Return the tile's next state. */
@@ -110,10 +110,9 @@ export class Tiles {
       if (photo.converted) return "missing";
     } else if (state === "missing") {
       this.#isConverting = true;
-      const made = await fetch(photo.converted, { signal }).finally(
-        () => (this.#isConverting = false),
-      );
-      if (made.ok && (await draw(frame, await made.blob()))) return "drawn";
+      const made = await fetch(photo.converted, { signal }).catch(() => null);
+      this.#isConverting = false;
+      if (made?.ok && (await draw(frame, await made.blob()))) return "drawn";
     }
     if (mayHavePreview(photo)) tile.preview ??= await findPreview(photo.source, signal);
     const { preview } = tile;

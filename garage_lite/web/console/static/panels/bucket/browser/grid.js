@@ -58,8 +58,7 @@ class Maker {
       const made = await thumbnailFor(this.bucket, tile.photo.entry, signal);
       if (made) await this.tiles.show(tile, made);
     } catch (error) {
-      // The tile keeps its icon, and the viewer says what is wrong with the file. After a 501,
-      // the browser makes what the node could not.
+      // The tile keeps its icon, and the viewer says why. After a 501, the browser takes over.
       if (signal.aborted || error.status === 501) this.#tried.delete(tile);
       else console.warn(error);
     }

@@ -59,13 +59,9 @@ export async function keepUploaded(bucket, key, file, sent) {
   // The list of uploads reports a failure.
   const { content } = await sent.catch(() => ({}));
   if (!content) return;
-  const stored = { key, content };
+  const kept = made.then((found) => found && store(bucket, { key, content }, found));
   uploading += 1;
-  await remember(
-    bucket,
-    stored,
-    made.then((found) => found && store(bucket, stored, found)),
-  ).finally(() => (uploading -= 1));
+  await remember(bucket, { key, content }, kept).finally(() => (uploading -= 1));
 }
 
 const isForNode = (entry) => entry.converts && hasService;
