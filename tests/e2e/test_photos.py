@@ -679,7 +679,7 @@ def test_the_browser_takes_over_from_a_dead_service(watched, box):
 def test_sharing_has_the_box_make_thumbnails_and_counts_what_is_left(watched, box):
     page, seen = watched
     seen.tolerated.append("400 (Bad Request)")
-    box.put({"1.jpg": noisy(page, 800, 600), "day/2.heic": made_photo(80, 60, ".heic")})
+    box.put({"day/1.jpg": noisy(page, 800, 600), "day/2.heic": made_photo(80, 60, ".heic")})
     box.put({"3.heic": HEIC, "4.heic": HEIC, "5.mov": HEIC})
     traffic = Traffic(page)
     box.open(page, "list")
@@ -687,5 +687,5 @@ def test_sharing_has_the_box_make_thumbnails_and_counts_what_is_left(watched, bo
     expect(page.get_by_role("dialog")).to_contain_text("2 thumbnails made", timeout=60_000)
     expect(page.get_by_role("dialog")).to_contain_text("No thumbnail could be made for 3 files")
     picture(page, "box-share", full_page=False)
-    assert [*box.thumbnails(), *box.thumbnails("day/")] == ["1.jpg", "day/2.heic"]
+    assert list(box.thumbnails("day/")) == ["day/1.jpg", "day/2.heic"]
     assert not traffic.sizes("jpg&view=", "heic&view=")

@@ -110,9 +110,9 @@ export class Tiles {
       if (photo.converted) return "missing";
     } else if (state === "missing") {
       this.#isConverting = true;
-      const made = await fetch(photo.converted, { signal }).catch(() => null);
-      this.#isConverting = false;
-      if (made?.ok && (await draw(frame, await made.blob()))) return "drawn";
+      const body = fetch(photo.converted, { signal }).then((response) => response.blob());
+      const made = await body.finally(() => (this.#isConverting = false));
+      if (await draw(frame, made)) return "drawn";
     }
     if (mayHavePreview(photo)) tile.preview ??= await findPreview(photo.source, signal);
     const { preview } = tile;
