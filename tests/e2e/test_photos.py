@@ -64,7 +64,8 @@ class Album:
     def open(self, page, view="grid"):
         cookie = {"name": "gl_s", "value": self.node.log_in(), "url": self.node.url}
         page.context.add_cookies([cookie])
-        page.add_init_script(f"if (origin !== 'null') localStorage.setItem('files view', '{view}')")
+        for name in ("files view", "photos view"):
+            page.add_init_script(f"if (origin !== 'null') localStorage['{name}'] = '{view}'")
         page.goto(f"{self.node.url}/#/buckets/{self.id}/files")
 
     def link(self, key="", kind="folder", **options):

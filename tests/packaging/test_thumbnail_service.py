@@ -126,8 +126,7 @@ def huge_png(side):
 def colour_at(image, x, y, folder: Path):
     (folder / "a.jpg").write_bytes(image)
     shown = subprocess.check_output(["vips", "getpoint", folder / "a.jpg", str(x), str(y)])
-    red, _, blue = map(float, shown.split())
-    return "red" if red > blue else "blue"
+    return [float(band) for band in shown.split()]
 
 
 def test_a_bad_image_costs_only_its_own_tile(box, picture_of):
@@ -155,7 +154,10 @@ def test_pictures_are_upright_and_have_no_metadata(picture_of, tmp_path):
     ):
         assert (answer.headers["content-type"], jpeg_size(answer.body)) == ("image/jpeg", size)
         assert b"Exif" not in answer.body and b"taken" not in answer.body
-        assert [colour_at(answer.body, x, 9, tmp_path) for x in (9, size[0] - 9)] == ["red", "blue"]
+        left, right = (colour_at(answer.body, x, 9, tmp_path) for x in (9, size[0] - 9))
+        assert left + right == pytest.approx([255, 0, 0, 0, 0, 255], abs=9)
+    subprocess.run(["vips", "colourspace", "turned.jpg", "b.jpg", "b-w"], cwd=tmp_path, check=True)
+    assert picture_of("grey.jpg", (tmp_path / "b.jpg").read_bytes()).status == 200
     for suffix in (".png", ".webp", ".gif", ".avif"):
         assert jpeg_size(picture_of(f"a{suffix}", photo(200, 100, suffix)).body) == (200, 100)
 
