@@ -679,6 +679,8 @@ MAY_START_TASKS = {
     "it writes out a buffer, which no request may wait for or interrupt": """
         web.console.auth.account:_store_own_session web.console.auth.account:_store_later
         web.console.auth.audit:record server.otlp:start""",
+    "it serves one request, but must wait for a process that it can't stop": """
+        web.converter:_in_turn""",
 }
 """By reason, the functions above `core` that start a task which is not a `Job`."""
 

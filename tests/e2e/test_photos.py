@@ -541,7 +541,7 @@ def test_a_screen_is_light_and_a_second_visit_loads_no_image(
             record_property(f"width {device['viewport']['width']}", measured)
             assert sum(screen) <= 1_500_000 and len(screen) <= 50 and max(images) > len(photo)
             assert visit(guest, url, password)[1] == []
-    page.evaluate("localStorage.setItem('files view', 'grid')")
+    page.evaluate("localStorage.setItem('photos view', 'grid')")
     assert visit(page, page.url)[1]
     assert visit(page, page.url)[1] == []
 
