@@ -119,12 +119,15 @@ REQUIREMENTS: Final = {
     ),
     "slow": Requirements(
         {
+            "7z": "p7zip-full",
             "fail2ban-regex": "fail2ban",
+            "java": "default-jdk-headless",
             "lego": "lego",
             "pebble": "pebble",
             "runc": "runc",
             "systemd-nspawn": "systemd-container",
             "tinyproxy": "tinyproxy-bin",
+            "unzip": "unzip",
             "umoci": "umoci",
             "vips": "libvips-tools",
         },

@@ -108,10 +108,17 @@ def test_a_folder_as_one_archive(client: Client) -> None:
         contents = {name: found.read(name) for name in found.namelist()}
     assert contents == {
         "trip/": b"",
-        f"trip/{ZipNames('..').name_of('out', 3)}": b"two",
+        ZipNames().name_of(b"trip/../out", 3): b"two",
         "trip/day 1/é.txt": b"one" * 99_999,
         "trip/empty": b"",
     }
+    client.call("PUT", f"{at}/content", b"x", key="dated/a", modified="1577831400000")
+    for zone, hour in (("Europe/Paris", 23), ("America/Los_Angeles", 14)):
+        dated = client.call("GET", f"{at}/zip", key="dated/", zone=zone)
+        with zipfile.ZipFile(io.BytesIO(dated.body)) as found:
+            assert found.getinfo("dated/a").date_time == (2019, 12, 31, hour, 30, 0)
+    for zone in ("", "Nowhere", "../x", "Europe"):
+        assert client.call("GET", f"{at}/zip", key="dated/", zone=zone).status == 200
     whole = client.call("GET", f"{at}/zip")
     with zipfile.ZipFile(io.BytesIO(whole.body)) as found:
         assert "archive/other" in found.namelist()

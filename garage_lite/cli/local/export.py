@@ -25,6 +25,7 @@ from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.model.file_paths import STATE_DIRECTORY
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
@@ -37,7 +38,6 @@ from garage_lite.services.export.folder import MANIFEST, open_folder
 from garage_lite.services.export.manifest import Record, bucket_record
 from garage_lite.services.export.offline import OfflineSource
 from garage_lite.services.export.online import OnlineSource
-from garage_lite.services.export.paths import STATE_DIRECTORY
 from garage_lite.services.export.source import NOT_SENT, ExportFailed, ExportSource
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size

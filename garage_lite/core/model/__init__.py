@@ -4,6 +4,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     rowkeys        the key of every row, by table
     objects        object versions, and which of them are live
     file_dates     the date that a file had before its upload
+    file_paths     the path that a key gets in an export or a zip archive
     ordering       the sort orders and the name search of the file browser
     former_names   the names that a renamed version has had
     thumbnail_images  the images that are accepted as thumbnails

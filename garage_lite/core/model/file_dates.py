@@ -19,11 +19,14 @@ _SECONDS: Final = re.compile(r"([0-9]{1,10})(?:\.([0-9]+))?")
 Headers = tuple[tuple[str, str], ...]
 
 
-def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int) -> int:
-    """Return the date in a version's headers, or `default_ms` if they have no valid one."""
+def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int, *, signed: bool = False) -> int:
+    """Return the date in a version's headers, or `default_ms` if they have no valid one. Only
+    with `signed` can it be before 1970."""
     for name, value in headers:
-        if name == FILE_DATE_HEADER and (match := _SECONDS.fullmatch(value)):
-            return int(match[1]) * 1000 + int((match[2] or "").ljust(3, "0")[:3])
+        start = int(signed and value.startswith("-"))
+        if name == FILE_DATE_HEADER and (match := _SECONDS.fullmatch(value, start)):
+            date_ms = int(match[1]) * 1000 + int((match[2] or "").ljust(3, "0")[:3])
+            return -date_ms if start else date_ms
     return default_ms
 
 

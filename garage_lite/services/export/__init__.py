@@ -8,5 +8,4 @@ offline     the source that reads the disks of a stopped node
 folder      the export folder: its journal, and resuming an earlier run
 tree        file operations that never leave the folder or replace a foreign file
 manifest    the records of the manifest
-paths       the pure mapping from keys to paths
 """

@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.limits import KIB
+from garage_lite.core.model.file_paths import key_text, map_key
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.services.export.folder import Folder, Outcome, write_all
 from garage_lite.services.export.manifest import (
@@ -29,7 +30,6 @@ from garage_lite.services.export.manifest import (
     object_record,
     position,
 )
-from garage_lite.services.export.paths import key_text, map_key
 from garage_lite.services.export.source import (
     PREFETCH_BYTES,
     PREFETCH_OBJECTS,

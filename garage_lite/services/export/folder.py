@@ -36,9 +36,9 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.foreign import NOT_EMPTY_ERRNOS, is_foreign, is_system_entry
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.file_paths import STATE_DIRECTORY, KeyPath, folded
 from garage_lite.services.export import manifest
 from garage_lite.services.export.manifest import FORMAT, Record, position
-from garage_lite.services.export.paths import STATE_DIRECTORY, KeyPath, folded
 from garage_lite.services.export.source import ExportFailed
 from garage_lite.services.export.tree import Tree, open_directory, stat_entry, sync_directory
 

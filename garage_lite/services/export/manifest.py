@@ -13,13 +13,13 @@ from typing import Any, Final
 
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.file_dates import file_date_ms
+from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import ChecksumType, ObjectVersion
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.model.vault import former_locks, is_vault
 from garage_lite.core.store.bucket_settings import SETTINGS
-from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import BucketFacts, Entry
 from garage_lite.web.admin.protocol.fields import format_date
 

@@ -24,6 +24,7 @@ from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, decode_page, decode_part_list
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.counters import Counters
+from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.ports import Buffer
@@ -39,7 +40,6 @@ from garage_lite.core.store.objects.sse_c import (
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import in_thread
-from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 
 T = TypeVar("T")

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from garage_lite.core.disk.fs.files import NO_DIRECTORY_SYNC_ERRNOS
-from garage_lite.services.export.paths import Component, KeyPath
+from garage_lite.core.model.file_paths import Component, KeyPath, is_portable
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 _NO_DIRECTORY: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
@@ -23,10 +23,7 @@ _REFUSED: Final = frozenset(
     {errno.EINVAL, errno.ENAMETOOLONG, errno.EILSEQ, errno.ENOENT, errno.EPERM, errno.EACCES}
 )
 """The errors with which file systems refuse a name."""
-_ACCEPTED_EVERYWHERE: Final = re.compile(
-    r"(?!(con|prn|aux|nul|com\d|lpt\d) *(\.|\Z))[\w.][\w .,()+=@~-]{0,120}(?<![. ])",
-    re.ASCII | re.IGNORECASE,
-)
+_PLAIN: Final = re.compile(r"[\w.][\w .,()+=@~-]{0,120}", re.ASCII)
 
 
 def open_directory(parent: int, name: str, *, create: bool = False) -> int:
@@ -125,7 +122,7 @@ class Tree:
 
     def _accepts(self, name: str) -> bool:
         """Return whether the file system stores a name unchanged, apart from normalization."""
-        if _ACCEPTED_EVERYWHERE.fullmatch(name):
+        if _PLAIN.fullmatch(name) and is_portable(name):
             return True
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
         try:

@@ -4,8 +4,8 @@ import json
 import shutil
 
 from garage_lite.config import CLUSTER_KEYS_NAME
+from garage_lite.core.model.file_paths import STATE_DIRECTORY
 from garage_lite.services.export.folder import MANIFEST
-from garage_lite.services.export.paths import STATE_DIRECTORY
 from tests.cli.export.running_node import export, running  # noqa: F401
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from garage_lite.services.export.paths import PATH_BYTES_MAX, STATE_DIRECTORY, folded, map_key
+from garage_lite.core.model.file_paths import PATH_BYTES_MAX, STATE_DIRECTORY, folded, map_key
 
 AWKWARD = ["", ".", "..", "a", "A", "a.txt", "\0", "\n", "é" * 200, "a:b", STATE_DIRECTORY]
 NAMES = st.sampled_from(AWKWARD) | st.text(st.characters(codec="utf-8"), max_size=8)

@@ -30,6 +30,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model import tags
+from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
 from garage_lite.core.records import pack, stored
@@ -47,7 +48,6 @@ from garage_lite.services.backup.generations import choose, format_utc
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.export.paths import key_text
 from garage_lite.services.export.source import (
     PREFETCH_BYTES,
     PREFETCH_OBJECTS,

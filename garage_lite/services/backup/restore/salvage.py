@@ -16,11 +16,11 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model import rowkeys
+from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.rowkeys import Table, after_prefix, table_of
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs, read_ahead
 from garage_lite.services.backup.repository.tables import Chunk, Row, read_chunk
-from garage_lite.services.export.paths import key_text
 
 _MAY_BE_OLDER: Final = (Table.OBJECT, Table.INLINE, Table.PAGE, Table.PART_LIST, Table.K2V_ITEM)
 _CONTENTS: Final[dict[int, str]] = {

@@ -19,6 +19,7 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import decode_part_list
+from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, bucket_of, table_of, timestamp_of
 from garage_lite.core.table.catalog_check import CatalogCheck
@@ -30,7 +31,6 @@ from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.tables import Row, read_manifest
 from garage_lite.services.backup.restore.report import RestoreReport
 from garage_lite.services.backup.restore.salvage import LostRows, readable_chunks
-from garage_lite.services.export.paths import key_text
 
 _FIRST: Final = (*CATALOG_TABLES, Table.OBJECT, Table.UPLOAD, Table.PART, Table.PART_LIST)
 RESTORE_ORDER: Final = (*_FIRST, *(table for table in TABLES if table not in _FIRST))

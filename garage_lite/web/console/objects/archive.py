@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from typing import Any, Final
+from zoneinfo import ZoneInfo
 
 from aiohttp import web
 
@@ -50,6 +52,8 @@ async def _selection(ctx: RequestContext, fields: dict[str, Any]) -> tuple[Files
 
 
 async def _send(ctx: RequestContext, files: Files, selection: Selection) -> web.StreamResponse:
+    with suppress(KeyError, ValueError, OSError):  # Without a known zone, the node's own is used.
+        selection = selection._replace(zone=ZoneInfo(ctx.request.query["zone"]))
     response = ctx.stream()
     response.headers["Content-Security-Policy"] = SANDBOX
     response.headers["Content-Type"] = "application/zip"

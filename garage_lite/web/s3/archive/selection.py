@@ -6,6 +6,7 @@ import json
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
+from datetime import tzinfo
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, NoSuchKey
@@ -30,6 +31,7 @@ class Selection(NamedTuple):
     directory_bytes_max: int = DIRECTORY_BYTES_MAX
     only: Callable[[bytes], object] | None = None
     """If set, it chooses among the keys in the named folders."""
+    zone: tzinfo | None = None
 
 
 async def _keys(files: Files, selection: Selection) -> AsyncIterator[bytes]:
@@ -66,11 +68,11 @@ async def zipped(
     Objects that cannot be read (deleted in the meantime, or encrypted with SSE-C) are listed in a
     final file next to the top folder, so that the archive is not mistaken for a complete one.
     """
-    archive, names = ZipStream(), ZipNames(selection.title)
+    archive, names = ZipStream(selection.zone), ZipNames()
     lines: list[str] = []
     missing = 0
     async for key in _keys(files, selection):
-        path = key[len(selection.folder) :].decode("utf-8", "replace")
+        path = key[len(selection.folder) :]
         try:
             file = await files.stat(key)
             version, content = file.version, await files.read(file)
@@ -79,20 +81,23 @@ async def zipped(
                 continue
             missing += 1
             if missing <= MISSING_LINES_MAX:
-                lines.append(f"{json.dumps(path, ensure_ascii=False)}: {error.message}\n")
+                shown = json.dumps(path.decode(errors="replace"), ensure_ascii=False)
+                lines.append(f"{shown}: {error.message}\n")
             continue
         async with aclosing(content):
-            date_ms = file_date_ms(version.meta.headers, version.mtime_ms)
-            yield archive.begin(names.name_of(path, version.size), version.size, date_ms)
+            date_ms = file_date_ms(version.meta.headers, version.mtime_ms, signed=True)
+            name = names.name_of(selection.title.encode() + b"/" + path, version.size)
+            yield archive.begin(name, version.size, date_ms)
             async for chunk in content:
                 yield archive.add(chunk)
         yield archive.end()
-        if archive.directory_bytes > 2 * selection.directory_bytes_max:
+        if max(archive.directory_bytes, names.memory_bytes) > 2 * selection.directory_bytes_max:
             raise InvalidArgument("the folder grew too large for one archive during the download")
     if missing:
         rest = f"(+{missing - len(lines)})\n" if missing > len(lines) else ""
         report = ("".join(lines) + rest).encode()
-        yield archive.begin(report_name, len(report), files.store.clock.now_ms())
+        name = names.name_of(report_name.encode(), len(report))
+        yield archive.begin(name, len(report), files.store.clock.now_ms())
         yield archive.add(report)
         yield archive.end()
     for chunk in archive.finish():

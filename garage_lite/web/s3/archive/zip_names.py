@@ -1,58 +1,42 @@
-"""Turns object keys into the paths of a zip archive. This module does no I/O.
+"""Chooses the paths of a zip archive, by the rules of the export. This module does no I/O.
 
-No path leaves the archive's top folder, and no two keys get the same path. A name that a file
-system cannot hold gets a suffix with its hash, such as `_~renamed-1a2b3c4d` for `..`.
+An export asks its file system which names it accepts. An archive can be extracted anywhere, so it
+has only names that Windows and macOS accept and tell apart.
 """
 
 from __future__ import annotations
 
-import re
-from hashlib import blake2b
-from typing import Final
+from collections import defaultdict
 
-_MARK: Final = "~renamed-"
-_UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f\\]|^[. ]*$|(?<=^[A-Za-z]):")
-"""Control characters, Windows' separator, names such as `..`, and the colon of a drive letter."""
-_NAME_BYTES_MAX: Final = 255
-_STEM_BYTES_MAX: Final = 200
-_EXTENSION: Final = re.compile(r"(?<=.)\.[A-Za-z0-9]{1,10}\Z")
+from blake3 import blake3
+
+from garage_lite.core.model.file_paths import Component, folded, is_portable, map_key
 
 
 class ZipNames:
-    """The paths of one archive. Keys must be given in key order."""
+    """The paths of one archive. The keys of a folder must be given one after the other."""
 
-    def __init__(self, top: str) -> None:
-        self._top = _safe(top)
-        self._files: list[str] = []
-        """The earlier files with which the current key starts."""
+    def __init__(self) -> None:
+        self._folders: list[tuple[Component, str]] = []
+        """The folders of the last key, each with its path."""
+        self._taken: defaultdict[int, bytearray] = defaultdict(bytearray)
+        """Hashes of the paths, by their first byte. A set would need ten times the memory."""
+        self.memory_bytes = 0
 
-    def name_of(self, key: str, size: int) -> str:
-        """Return the path for a key that is relative to the top folder. The path of a folder marker
-        ends with a slash."""
-        self._files = [file for file in self._files if key.startswith(file)]
-        taken = {len(file) for file in self._files}
-        *folders, name = key.split("/")
-        parts, end = [self._top], -1
-        for folder in folders:
-            end += len(folder) + 1
-            # S3 allows both `a` and `a/b`, but a file system does not.
-            parts.append(_renamed(folder, "/") if end in taken else _safe(folder))
-        if name:
-            self._files.append(key)
-            parts.append(_safe(name))
-        else:
-            parts.append(_renamed("", "content") if size else "")
-        return "/".join(parts)
+    def name_of(self, key: bytes, size: int) -> str:
+        """Return the path for a key. The path of a folder marker ends with a slash."""
+        wanted, path = map_key(key, empty=not size), ""
+        for depth, folder in enumerate(wanted.directories):
+            if depth == len(self._folders) or self._folders[depth][0] != folder:
+                self._folders[depth:] = [(folder, self._claim(path, folder) + "/")]
+            path = self._folders[depth][1]
+        return path if wanted.file is None else self._claim(path, wanted.file)
 
-
-def _safe(name: str) -> str:
-    is_plain = not _UNSAFE.search(name) and _MARK not in name
-    return name if is_plain and len(name.encode()) <= _NAME_BYTES_MAX else _renamed(name)
-
-
-def _renamed(name: str, kind: str = "") -> str:
-    digest = blake2b(f"{name}/{kind}".encode(), digest_size=4).hexdigest()
-    cleaned = _UNSAFE.sub("_", name)
-    extension = found[0] if (found := _EXTENSION.search(cleaned)) else ""
-    stem = cleaned.removesuffix(extension).encode()[:_STEM_BYTES_MAX].decode(errors="ignore")
-    return f"{stem}{_MARK}{digest}{extension}"
+    def _claim(self, parent: str, component: Component) -> str:
+        for name in filter(is_portable, component.names()):
+            digest = blake3((parent + folded(name)).encode()).digest(8)
+            if digest not in self._taken[digest[0]]:
+                self._taken[digest[0]] += digest
+                self.memory_bytes += len(digest)
+                return parent + name
+        raise FileExistsError("All possible names of a file are taken")

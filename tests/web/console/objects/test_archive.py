@@ -1,7 +1,9 @@
 """Tests zip archives of selections, and that interrupted downloads release their memory."""
 
 import io
+import unicodedata
 import zipfile
+from pathlib import PureWindowsPath
 from types import SimpleNamespace
 
 import pytest
@@ -15,6 +17,9 @@ from tests.waiting import until_async
 HOSTILE = [
     "../x", "_/x", "/x", "x", "./x", "a//b", "a/b", "a", "a.txt", "a\\..\\b", "a/_/b", "C:/x",
     "line\nbreak", "line_break", "nul\0.txt", "é" * 300, "é" * 301, "data/", ".. /x", "<b>\"'.txt",
+    "Y", "y", "Y.D/b", "y.d", "caf\u00e9", "cafe\u0301", "CAFÉ/x", "2:30.pdf", "who?.jpg", "dot./x",
+    "dot/x", "space ", "con", "NUL.tar.gz", "aux /x", "COM¹.txt", "CONIN$", ".profile",
+    "- it's (1).txt", "/" * 900 + "x", "ß", "SS",
 ]  # fmt: skip
 
 
@@ -34,6 +39,19 @@ async def released(w):
     await until_async(lambda: not w.budget.reservation_count, 30)
 
 
+def check_portable(paths):
+    """Assert that Windows and macOS accept the paths, and take no two of them for the same."""
+    seen = {}
+    for path in paths:
+        parts = path.split("/")
+        for depth, part in enumerate(parts, 1):
+            assert not PureWindowsPath(part).is_reserved() and not set(part) & set('<>:"|?*')
+            assert part[-1] not in ". " and len(part.encode()) <= 255
+            exact = "/".join(parts[:depth])
+            entry = (exact, depth == len(parts))
+            assert seen.setdefault(unicodedata.normalize("NFD", exact).casefold(), entry) == entry
+
+
 async def test_every_hostile_name_is_extracted_to_a_file_of_its_own(w, tmp_path):
     for name in HOSTILE:
         await w.put(name.encode(), name.encode())
@@ -41,7 +59,8 @@ async def test_every_hostile_name_is_extracted_to_a_file_of_its_own(w, tmp_path)
         for name in found.namelist():
             assert name.isprintable() and "\\" not in name
             assert not {"", ".", ".."} & set(name.split("/"))
-        assert {"top/x", "top/a", "top/<b>\"'.txt"} <= set(found.namelist())
+        assert {"top/x", "top/a", "top/.profile", "top/- it's (1).txt"} <= set(found.namelist())
+        check_portable(found.namelist())
         found.extractall(tmp_path / "out")
     files = [path for path in (tmp_path / "out" / "top").rglob("*") if path.is_file()]
     assert sorted(path.read_bytes().decode() for path in files) == sorted(HOSTILE)
@@ -54,6 +73,14 @@ async def test_a_selection_has_each_file_once_and_reports_missing_ones(w):
         assert found.namelist() == ["top/a", "top/d/1", "top/d/empty/", "missing.txt"]
         (line,) = found.read("missing.txt").decode().splitlines()
         assert line.startswith('"go\\nne": ')
+
+
+async def test_a_date_before_1970_is_kept(w):
+    await w.put(b"scan", b"1", headers=(("x-amz-meta-mtime", "-315619200.000000000"),))
+    with await download(w, b"", [b""]) as found:
+        assert found.getinfo("top/scan").extra[5:9] == (-315619200).to_bytes(
+            4, "little", signed=True
+        )
 
 
 async def test_too_many_files_are_refused_in_advance(w):

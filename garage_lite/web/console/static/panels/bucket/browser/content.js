@@ -48,7 +48,8 @@ const FRAME = "archive-download";
  */
 export async function downloadArchive(bucket, folder, { keys, everything } = {}) {
   const path = `/api/objects/${bucket}/zip`;
-  const address = `${path}?${new URLSearchParams({ key: folder })}`;
+  const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const address = `${path}?${new URLSearchParams({ key: folder, zone })}`;
   const name = everything ? "everything" : "names";
   const chosen = everything ?? keys?.map((key) => key.slice(folder.length));
   const value = JSON.stringify(chosen);

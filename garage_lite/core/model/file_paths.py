@@ -1,4 +1,4 @@
-"""The pure mapping from object keys to relative paths.
+"""The pure mapping from object keys to relative paths, for exports and zip archives.
 
 A key is split at `/`. A component keeps its text if that is a valid file name. Otherwise it gets
 an escaped name, `STEM~HASH.EXTENSION`. A component that looks like an escaped name is escaped too,
@@ -29,7 +29,10 @@ _NAMES_MAX: Final = 100
 _ESCAPED: Final = re.compile(r"~[0-9a-f]{16}(\.[a-z0-9]{1,10})?\Z")
 _EXTENSION: Final = re.compile(r"(?<=.)\.[A-Za-z0-9]{1,10}\Z", re.DOTALL)
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
-_NOT_PORTABLE: Final = re.compile('[\x00-\x1f\x7f-\x9f\ud800-\udfff"*/:<>?\\\\|]|^[. -]')
+_RESERVED: Final = '[\x00-\x1f\x7f-\x9f\ud800-\udfff"*/:<>?\\\\|]'
+_NOT_PORTABLE: Final = re.compile(f"{_RESERVED}|^[. -]")
+_DEVICE: Final = r"(?i:con|conin\$|conout\$|prn|aux|nul|(com|lpt)[0-9¹²³])"
+_NOT_ON_WINDOWS: Final = re.compile(rf"{_RESERVED}|[. ]\Z|^{_DEVICE} *(\.|\Z)")
 _NOT_ALPHANUMERIC: Final = re.compile("[^A-Za-z0-9]")
 
 
@@ -76,6 +79,11 @@ def key_text(key: bytes) -> str:
 def folded(name: str) -> str:
     """Return a form that is equal for names that differ only in case or Unicode normalization."""
     return unicodedata.normalize("NFKD", unicodedata.normalize("NFKD", name).upper().casefold())
+
+
+def is_portable(name: str) -> bool:
+    """Return whether Windows, and therefore macOS, accepts the characters of a name."""
+    return _NOT_ON_WINDOWS.search(name) is None
 
 
 def map_key(
