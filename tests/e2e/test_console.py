@@ -139,10 +139,12 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="Add", exact=True).click()
     expect(page.get_by_text("www.example.org")).to_be_visible()
     page.get_by_role("link", name="Protection", exact=True).click()
+    rules = page.get_by_text("Remove incomplete uploads after 7 days.")
+    expect(rules).to_have_count(1)  # A new bucket has this rule.
     page.get_by_role("button", name="Add a rule").click()
     page.get_by_role("radio", name="Incomplete uploads").check()
     page.get_by_role("dialog").get_by_role("button", name="Add").click()
-    expect(page.get_by_text("Remove incomplete uploads after 7 days.")).to_be_visible()
+    expect(rules).to_have_count(2)
     page.get_by_role("link", name="Applications", exact=True).click()
     page.get_by_role("radio", name="Allow any website to read").check()
     with page.expect_response("**/v2/UpdateBucket*"):

@@ -63,6 +63,8 @@ class LifecycleDocument(TypedDict):
 
 KEPT_DAYS: Final = 30
 """How long a bucket with a bin keeps deleted and replaced files."""
+ABORT_DAYS: Final = 7
+"""How long the buckets that the console and the presets create keep an unfinished upload."""
 
 
 def bin_document() -> LifecycleDocument:
@@ -70,7 +72,7 @@ def bin_document() -> LifecycleDocument:
     rule = LifecycleRule(
         id="expire-old-versions", enabled=True, noncurrent_days=KEPT_DAYS, expired_marker=True
     )
-    return build_document([rule])
+    return build_document([{**rule, "abort_days": ABORT_DAYS}])
 
 
 # --- validation

@@ -25,6 +25,7 @@ from garage_lite.core.model.access.presets import (
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.lifecycle import (
+    ABORT_DAYS,
     DAY_MS,
     LifecycleDocument,
     LifecycleRule,
@@ -63,7 +64,6 @@ if TYPE_CHECKING:
     from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 VAULT_DAYS: Final = 30
-_ABORT_DAYS: Final = 7
 _KEY_ID_EXAMPLE: Final = "GK" + "0" * 24
 _TRIES_MAX: Final = 10
 """Attempts to change a policy that other requests change at the same time."""
@@ -215,7 +215,7 @@ def _vault_lifecycle(bucket: Bucket, days: int) -> LifecycleDocument:
         prefix="",
         noncurrent_days=days,
         expired_marker=True,
-        abort_days=_ABORT_DAYS,
+        abort_days=ABORT_DAYS,
     )
     return build_document([*others, own])
 

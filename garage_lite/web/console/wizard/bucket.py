@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from garage_lite.core.model.lifecycle import KEPT_DAYS
+from garage_lite.core.model.lifecycle import ABORT_DAYS, KEPT_DAYS
 from garage_lite.core.text.normalize import plain
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.api import ops
@@ -57,9 +57,13 @@ WEBSITE_CACHE_SECONDS: Final = 10
 ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
 """These applications hide single objects from the website with the ACL `private`."""
 VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
-_EXPIRY_RULE: Final[LifecycleRule] = {
-    "ID": "expire-old-versions",
+_ABORT_RULE: Final[LifecycleRule] = {
     "Status": "Enabled",
+    "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": ABORT_DAYS},
+}
+_EXPIRY_RULE: Final[LifecycleRule] = {
+    **_ABORT_RULE,
+    "ID": "expire-old-versions",
     "NoncurrentVersionExpiration": {"NoncurrentDays": KEPT_DAYS},
     "Expiration": {"ExpiredObjectDeleteMarker": True},
 }
@@ -128,8 +132,8 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
     enabled: BucketAccessSwitchRequest = {"bucketId": bucket["id"], "enabled": True}
     if purpose in VERSIONED_PURPOSES:
         await perform(admin, ops.SetBucketVersioning(enabled))
-        rules: UpdateBucketRequestBody = {"lifecycleRules": [_EXPIRY_RULE]}
-        await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": rules}))
+    rule = _EXPIRY_RULE if purpose in VERSIONED_PURPOSES else _ABORT_RULE
+    await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": {"lifecycleRules": [rule]}}))
     if purpose in ACL_PURPOSES:
         await perform(admin, ops.SetBucketObjectAcls(enabled))
     if purpose in PUBLIC_PURPOSES:

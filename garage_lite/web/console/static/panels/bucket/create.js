@@ -12,6 +12,10 @@ export function Create({ close, done }) {
   const submit = async ({ name: typed, key }) => {
     const name = bucketName(typed);
     const bucket = await change("CreateBucket", { globalAlias: name });
+    // The node gives a member's bucket its rules.
+    const rule = { Status: "Enabled", AbortIncompleteMultipartUpload: { DaysAfterInitiation: 7 } };
+    if (user.administrator)
+      await change("UpdateBucket", { lifecycleRules: [rule] }, { id: bucket.id });
     if (!key) return go("buckets", bucket.id, "files");
     done({ id: bucket.id, name, key: await newKeyFor(bucket.id, name) });
   };
