@@ -284,6 +284,7 @@ SELECTION: Final = (
     "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",
     "tests/e2e/test_vpn.py::test_a_peer_sets_the_first_password_and_logs_in_through_the_front",
+    "tests/e2e/test_uploads.py::test_the_report_equals_what_is_stored",
     "tests/packaging/test_javascript.py",
     # power-cuts
     "tests/durability/test_doctor.py::test_a_damaged_node_serves_what_is_left",

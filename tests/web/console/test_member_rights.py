@@ -28,7 +28,7 @@ PERSONAL = """
     GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
 """
 READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
-    POST:/zip POST:/zip/check POST:/present POST:/links"""
+    POST:/zip POST:/zip/check POST:/present POST:/targets POST:/links"""
 WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
     DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
     POST:/versions/restore POST:/versions/delete POST:/deleted/restore
@@ -181,6 +181,7 @@ def test_a_limited_writer_renames_and_restores_but_deletes_no_version(home, node
     assert cleo.ask("POST", f"{files}/deleted/restore", version) == {"restored": True}
     own = cleo.ask("POST", "/v2/CreateBucket", {"globalAlias": "cleos-own"})
     assert own["versioning"] == "Enabled" and len(own["lifecycleRules"]) == 1
+    assert own["lifecycleRules"][0]["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
     key = cleo.ask("POST", "/v2/CreateKey", {"permanentDelete": False})
     assert "s3:DeleteObjectVersion" in key["policy"] and len(key["identityBuckets"]) == 2
 

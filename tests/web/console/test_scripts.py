@@ -98,7 +98,7 @@ def test_imports_resolve_and_have_no_cycle(modules: dict[str, str]) -> None:
 
 def test_the_files_and_the_wizard_use_no_deferred_text(modules: dict[str, str]) -> None:
     waiting = ["panels/buckets.js", "panels/bucket/bucket.js", "panels/bucket/files.js"]
-    waiting += ["panels/bucket/browser/grid.js", "parts/upload-list.js"]
+    waiting += ["panels/bucket/browser/grid.js"]
     waiting += (name for name in modules if "loadTexts(" in modules[name])
     loaded = set()
     while waiting:

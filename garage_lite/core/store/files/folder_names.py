@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice, product
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, Unavailable
@@ -24,6 +25,7 @@ from garage_lite.core.text.normalize import composed, trim
 PAGE_ENTRIES: Final = 50
 PAGES_MAX: Final = 100
 """The pages that the search for one name may read."""
+SPELLINGS_MAX: Final = 16
 
 
 class Found(NamedTuple):
@@ -71,6 +73,10 @@ class FolderNames:
     async def uploaded(self, parent: str, path: str) -> Found:
         """Like `typed`, for a folder from somebody's disk. New names stay as they are."""
         return await self._walk(parent, path.removesuffix("/").split("/"), is_typed=False)
+
+    async def has(self, parent: str, name: str) -> bool:
+        """Return whether a subfolder has one of the `spellings` of a name."""
+        return any([await self._exists(parent, each) for each in spellings(name)])
 
     async def granted(self, text: str) -> str:
         """Return the folder of a grant, in which `alice` and `/alice/*` mean `alice/`, and `*` the
@@ -174,6 +180,13 @@ def checked_text(path: str) -> str:
             )
         )
     return path
+
+
+def spellings(name: str) -> list[str]:
+    """Return the name, its composed and decomposed forms, and the first few mixtures of these."""
+    mixed = islice(product(*map(_spellings, _letters(composed(name)))), SPELLINGS_MAX)
+    forms = (name, composed(name), unicodedata.normalize("NFD", name), *map("".join, mixed))
+    return list(dict.fromkeys(forms))
 
 
 def _comparable(name: str) -> str:

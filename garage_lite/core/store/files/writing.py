@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import Final
 
 from garage_lite.core.errors import CallerError, PreconditionFailed
 from garage_lite.core.ids import VersionId
@@ -11,6 +12,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
 from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion
 from garage_lite.core.model.uploads import UploadPart
+from garage_lite.core.store.files.folder_names import spellings
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
@@ -19,33 +21,82 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import ANY, Body, PutRequest, WriteCondition
 
+_TOKEN: Final = "upload"
+"""The attribute by which a sender who got no response recognizes its file."""
+
+Replaces = Collection[str] | None
+"""The `token_of` each file that an upload may replace. None allows any file."""
+
+
+def token_of(version: ObjectVersion) -> str:
+    return version.attributes.get(_TOKEN) or version.id.hex()
+
+
+class _CheckedBody:
+    """A body that runs a check after its last byte."""
+
+    def __init__(self, body: Body, check: Callable[[], Awaitable[object]]) -> None:
+        self.size, self.digests, self.finish = body.size, body.digests, body.finish
+        self._body, self._check = body, check
+
+    async def read(self) -> bytes:
+        if not (chunk := await self._body.read()):
+            await self._check()
+        return chunk
+
 
 class Writing(Scope):
     """Each method but `delete_older` raises AccessDenied before it changes anything."""
 
-    async def existing(self, keys: Sequence[bytes]) -> list[bool]:
-        """Return for each key whether an upload would replace a file."""
-        rights = self.rights
-        if not all(rights.may_list(key) or rights.may(PUT_OBJECT, key) for key in keys):
+    async def existing(self, keys: Sequence[bytes]) -> list[ObjectVersion | None]:
+        """Return for each key the version that an upload would replace."""
+        if not all(self.rights.may_list(key) or self.rights.may(PUT_OBJECT, key) for key in keys):
             raise not_yours()
-        return [each is not None for each in await self.store.objects.heads(self.bucket.id, keys)]
+        return await self.store.objects.heads(self.bucket.id, keys)
+
+    async def namesake(self, key: bytes) -> tuple[bytes, ObjectVersion | None]:
+        """Return the key and version of the file that has this name in any Unicode form."""
+        folder, slash, name = key.decode().rpartition("/")
+        keys = [(folder + slash + each).encode() for each in spellings(name)]
+        found = zip(keys, await self.existing(keys), strict=True)
+        return next((each for each in found if each[1] is not None), (key, None))
+
+    async def _guard(self, key: bytes, replaces: Replaces) -> WriteCondition | None:
+        """Raise PreconditionFailed if a file is in the way. Return the condition that keeps this
+        true until the commit, if the consistency mode allows one."""
+        if replaces is None:
+            return None
+        found, current = await self.namesake(key)
+        if current is not None and (found != key or token_of(current) not in replaces):
+            raise PreconditionFailed("A file with this name already exists.")
+        if not self.store.objects.storage.tables.linearizable:
+            return None
+        return WriteCondition(if_match=current.etag_text) if current else WriteCondition(ANY)
 
     async def require_write(self, key: bytes) -> None:
         """Raise AccessDenied as `write` would."""
         await self.authorize(self.rights.facts("PutObject", key))
 
     async def write(
-        self, key: bytes, body: Body, headers: Headers, *, replace: bool = True
+        self, key: bytes, body: Body, headers: Headers, replaces: Replaces = None, token: str = ""
     ) -> ObjectVersion:
-        """Store a file. Without `replace`, raises PreconditionFailed if one exists."""
+        """Store a file. Raises PreconditionFailed if one is in the way."""
         await self.require_write(key)
-        guard = None if replace else WriteCondition(if_none_match=ANY)
+        guard = await self._guard(key, replaces)
+        if replaces is not None and not (guard and key.isascii()):
+            # No condition covers the name, or its other forms, while the body arrives.
+            body = _CheckedBody(body, lambda: self._guard(key, replaces))
         request = PutRequest(self.bucket, key, body, headers, guard=guard)
+        if token:
+            request = request._replace(attributes=request.attributes.set(_TOKEN, token, 0))
         return await self.store.objects.put(request)
 
-    async def begin_upload(self, key: bytes, initiator: str, headers: Headers) -> VersionId:
+    async def begin_upload(
+        self, key: bytes, initiator: str, headers: Headers, replaces: Replaces = None
+    ) -> VersionId:
         """Start an upload in parts, and return its id."""
         await self.authorize(self.rights.facts("CreateMultipartUpload", key))
+        await self._guard(key, replaces)
         request = CreateUploadRequest(self.bucket, key, initiator, headers)
         upload, _ = await self.store.uploads.create(request)
         return upload
@@ -70,12 +121,14 @@ class Writing(Scope):
         return found
 
     async def complete_upload(
-        self, key: bytes, upload: VersionId, etags: Sequence[str], size: int
+        self, key: bytes, upload: VersionId, etags: Sequence[str], size: int, replaces: Replaces
     ) -> CompleteResult:
         """`etags` are in order from part 1, and `size` must be the total size of those parts."""
         await self.authorize(self.rights.facts("CompleteMultipartUpload", key))
         claims = [CompletedPart(number, etag) for number, etag in enumerate(etags, 1)]
-        request = CompleteRequest(self.bucket, key, upload, claims, size=size)
+        # A repeated request finds its own file, and the store then repeats the result.
+        guard = await self._guard(key, None if replaces is None else [*replaces, upload.hex()])
+        request = CompleteRequest(self.bucket, key, upload, claims, size=size, guard=guard)
         return await self.store.uploads.complete(request)
 
     async def abort_upload(self, key: bytes, upload: VersionId) -> None:

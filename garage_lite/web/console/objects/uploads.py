@@ -1,25 +1,31 @@
 """Browser uploads: small files in one request, and larger files in parts that can be retried.
 
 Data streams directly into the store and waits for the memory budget, as S3 uploads do. If the
-browser or the node interrupts an upload, the browser resumes it by listing the parts that have
-arrived.
+browser or the node interrupts an upload, the browser sends the missing parts.
+
+If the query has `replaces`, an upload replaces only the files whose tokens that lists.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
-from contextlib import closing
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
 from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.errors import CallerError, InvalidArgument, Unavailable
 from garage_lite.core.limits import MIB, OBJECT_BYTES_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
-from garage_lite.core.model.file_dates import with_file_date
-from garage_lite.core.store.multipart.service import (
-    upload_id_from,
-)
+from garage_lite.core.model.file_dates import file_date_ms, with_file_date
+from garage_lite.core.store.files.folder_names import FolderNames, Found
+from garage_lite.core.store.files.service import Files
+from garage_lite.core.store.files.writing import Replaces, token_of
+from garage_lite.core.store.multipart.service import upload_id_from
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     key_from,
@@ -60,20 +66,72 @@ def request_body(ctx: RequestContext) -> RequestBody:
     return RequestBody(request.content, DeclaredBody(request.content_length), None, lambda: None)
 
 
-async def present(ctx: RequestContext) -> web.StreamResponse:
-    """Return which of the JSON `keys` exist."""
-    files, names = await requested_files(ctx), (await ctx.json()).get("keys")
+@asynccontextmanager
+async def _content(ctx: RequestContext) -> AsyncIterator[RequestBody]:
+    """Yield the body of a file or part, and discard its rest after an error. A browser that is
+    still sending would see only a broken connection, and not the reason."""
+    with closing(request_body(ctx)) as body:
+        try:
+            yield body
+        except (CallerError, Unavailable):
+            while 0 < (body.size or 0) <= part_bytes(OBJECT_BYTES_MAX) and await body.read():
+                pass
+            raise
+
+
+def _replaces(ctx: RequestContext) -> Replaces:
+    return ctx.request.query["replaces"].split() if "replaces" in ctx.request.query else None
+
+
+async def _listed_keys(ctx: RequestContext) -> list[bytes]:
+    names = (await ctx.json()).get("keys")
     if not isinstance(names, list) or len(names) > PRESENT_KEYS_MAX:
         raise bad_request(f"`keys` must be a list of at most {PRESENT_KEYS_MAX}")
-    found = await files.existing([key_from(name) for name in names])
-    return as_json([name for name, exists in zip(names, found, strict=True) if exists])
+    return [key_from(name) for name in names]
+
+
+async def present(ctx: RequestContext) -> web.StreamResponse:
+    """Return which of the JSON `keys` exist."""
+    files, keys = await requested_files(ctx), await _listed_keys(ctx)
+    found = await files.existing(keys)
+    return as_json([key.decode() for key, exists in zip(keys, found, strict=True) if exists])
+
+
+async def targets(ctx: RequestContext) -> web.StreamResponse:
+    """Return each of the JSON `keys` as its existing folders and file spell it, with that file's
+    `token` if there is one. Fails if a file and a folder would share a name."""
+    files, keys = await requested_files(ctx), await _listed_keys(ctx)
+    names, paths = files.folder_names(), [key.decode().rpartition("/") for key in keys]
+    found = [
+        (await names.uploaded("", folder + slash) if slash else Found("", ""), name)
+        for folder, slash, name in paths
+    ]
+    return as_json(await asyncio.gather(*(_target(files, names, *each) for each in found)))
+
+
+async def _target(files: Files, names: FolderNames, at: Found, name: str) -> dict[str, object]:
+    key, version = await files.namesake((at.folder + name).encode())
+    may_list, top = files.rights.may_list(at.existing.encode()), (at.new or name).partition("/")[0]
+    if version is None and may_list and top:
+        as_file = at.new and (await files.namesake((at.existing + top).encode()))[1]
+        if as_file or (not at.new and await names.has(at.existing, top)):
+            text = coded("folder.file", "A file and a folder can't both be named {name}.", name=top)
+            raise InvalidArgument(text)
+    shown: dict[str, object] = {"key": key.decode(), "token": version and token_of(version)}
+    if version and may_list:
+        shown["size"] = version.size
+        shown["modified"] = file_date_ms(version.meta.headers, version.mtime_ms)
+    return shown
 
 
 async def put(ctx: RequestContext) -> web.StreamResponse:
-    """Store the request body as an object."""
-    files, key = await requested_files(ctx), new_key(ctx)
-    with closing(request_body(ctx)) as body:
-        version = await files.write(key, body, _headers(ctx, key))
+    """Store the request body as an object, which keeps the query's `token`."""
+    # Nodes below this feature's level cannot read a version that has attributes.
+    may_store = ctx.node.admin.features.may_store(Feature.OBJECT_LOCK)
+    token = ctx.request.query.get("token", "")[:32] if may_store else ""
+    async with _content(ctx) as body:
+        files, key = await requested_files(ctx), new_key(ctx)
+        version = await files.write(key, body, _headers(ctx, key), _replaces(ctx), token)
     return as_json({"size": version.size, "etag": version.etag_text, "content": version.id.hex()})
 
 
@@ -86,18 +144,18 @@ async def begin(ctx: RequestContext) -> web.StreamResponse:
     size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
         raise bad_request("`size` must be the file size in bytes")
-    upload_id = await files.begin_upload(key, INITIATOR, _headers(ctx, key))
+    upload_id = await files.begin_upload(key, INITIATOR, _headers(ctx, key), _replaces(ctx))
     return as_json({"id": upload_id.hex(), "partBytes": part_bytes(size)})
 
 
 async def put_part(ctx: RequestContext) -> web.StreamResponse:
     """Store the request body as a part. A part that is sent again replaces the earlier one."""
-    files, key = await requested_files(ctx), requested_key(ctx)
     number = ctx.path_params["number"]
     if not (number.isascii() and number.isdigit() and 0 < int(number[:9]) <= PART_NUMBER_MAX):
         raise InvalidArgument(f"The part number must be between 1 and {PART_NUMBER_MAX}.")
     upload_id = upload_id_from(ctx.path_params["upload"])
-    with closing(request_body(ctx)) as body:
+    async with _content(ctx) as body:
+        files, key = await requested_files(ctx), requested_key(ctx)
         part = await files.write_part(key, upload_id, int(number), body)
     return as_json({"etag": part.etag_text, "size": part.size})
 
@@ -119,7 +177,7 @@ async def complete(ctx: RequestContext) -> web.StreamResponse:
     upload_id = upload_id_from(ctx.path_params["upload"])
     with closing(request_body(ctx)) as body:
         etags, size = _parse_completion(await body.read_all(XML_BYTES_MAX))
-    result = await files.complete_upload(key, upload_id, etags, size)
+    result = await files.complete_upload(key, upload_id, etags, size, _replaces(ctx))
     return as_json({"size": size, "etag": result.etag, "content": upload_id.hex()})
 
 
@@ -147,6 +205,7 @@ _UPLOAD: Final = "/api/objects/{bucket}/uploads/{upload}"
 
 ROUTES: Final = (
     Route("POST", "/api/objects/{bucket}/present", object_handler(present), AccessLevel.MEMBER),
+    Route("POST", "/api/objects/{bucket}/targets", object_handler(targets), AccessLevel.MEMBER),
     Route("PUT", "/api/objects/{bucket}/content", object_handler(put), AccessLevel.MEMBER),
     Route("POST", "/api/objects/{bucket}/uploads", object_handler(begin), AccessLevel.MEMBER),
     Route("GET", _UPLOAD, object_handler(list_parts), AccessLevel.MEMBER),

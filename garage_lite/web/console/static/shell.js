@@ -65,7 +65,7 @@ function Jobs() {
   return hasJobs && html`<${JobList} />`;
 }
 
-/** browser/missing-thumbnails.js and browser/adding.js send their lists once they have work. */
+/** missing-thumbnails.js and upload-list.js send their lists once they have work. */
 function SentList({ event }) {
   const [{ List }, set] = useState({});
   useEffect(() => addEventListener(event, ({ detail }) => set(detail)), []);

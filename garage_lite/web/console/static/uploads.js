@@ -1,264 +1,240 @@
-// The upload queue. Uploads continue while the user views other pages, wait while the node is
-// unreachable, and can be resumed after a restart of the page, the browser or the node.
+// The upload queue. It runs while the user views other pages, and waits while the node is away.
 //
-// A file no larger than one part is sent in one request, and a larger file as a multipart upload.
-// To resume, the node is queried for the parts that it has. The upload id is kept in localStorage
-// under the file's name, size and modification time.
+// An item is {bucket, key, file, size, sent, state, error}. Its state goes from checking (see
+// browser/conflict.js) to queued, and ends as done, skipped or failed. The key of an empty folder
+// ends with a slash.
 import { ApiError, consoleHeaders, request, responseError } from "./api.js";
+import { t } from "./texts.js";
 import { useEffect, useState } from "./view.js";
 
 const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
 const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
-const RETRY_SECONDS = [1, 2, 4, 8, 15];
-const RETRYABLE_STATUSES = new Set([0, 429, 502, 503, 504]); // temporary failures
+const TEMPORARY = new Set([0, 429, 502, 503, 504]);
+const BREAKS_MAX = 4;
+const CANCEL_MS = 3000;
 
-/**
- * All files added so far, as {id, bucket, key, file, sent, state, error}. The states are waiting,
- * sending, away (the node does not respond), paused, done and failed.
- */
-let items = [];
-let freeSlots = CONCURRENCY;
-let last = 0;
-const queue = [];
+/** `away` is the error that the queue is waiting out, and `question` an open dialog. */
+export const queue = { items: [], isPaused: false, away: null, question: null };
+const waiting = new Set();
+const running = new Set();
 const listeners = new Set();
+const slotQueue = [];
+let freeSlots = CONCURRENCY;
 let notifyTimer = null;
+let retryTimer = null;
+let retries = 0;
 
-function notify() {
+export function notify() {
   notifyTimer ??= setTimeout(() => {
     notifyTimer = null;
-    for (const listener of listeners) listener();
+    for (const listener of listeners) listener({});
   }, 150);
 }
 
-/** Return the items, and render again whenever one of them changes. */
+/** Return the items, and render again when they change. */
 export function useUploads() {
-  const [, rerender] = useState(0);
+  const [, listener] = useState();
   useEffect(() => {
-    const listener = () => rerender((n) => n + 1);
     listeners.add(listener);
+    listener({});
     return () => listeners.delete(listener);
   }, []);
-  return items;
+  return queue.items;
 }
 
-/** Start uploading `files`, a list of {key, file}, to a bucket. */
-export function upload(bucket, files) {
-  const added = files.map(({ key, file }) => ({
-    id: ++last,
-    bucket,
-    key,
-    file,
-    sent: 0,
-    state: "waiting",
-  }));
-  items = [...items, ...added];
+export const isOpen = ({ state }) => state === "checking" || state === "queued";
+export const isFolder = ({ key }) => key.endsWith("/");
+
+export const findTargets = (bucket, items) =>
+  request(`/api/objects/${bucket}/targets`, { body: { keys: items.map(({ key }) => key) } });
+
+export function end(item, state, error) {
+  Object.assign(item, { state, error, sent: item.size });
+  discard(item);
+  notify();
+}
+
+export function enqueue(item) {
+  Object.assign(item, { state: "queued", sent: 0 });
+  waiting.add(item);
   next();
 }
-
-const active = (item) => item.state === "sending" || item.state === "away";
-export const isOpen = (item) => active(item) || item.state === "waiting" || item.state === "paused";
 
 function next() {
   notify();
-  while (items.filter(active).length < CONCURRENCY) {
-    const item = items.find(({ state }) => state === "waiting");
-    if (!item) return;
-    item.state = "sending";
-    send(item)
-      .catch((error) => markFailed(item, error))
-      .finally(next);
+  for (const item of waiting) {
+    if (queue.isPaused || retryTimer || running.size === CONCURRENCY) return;
+    if (running.has(item.earlier)) continue;
+    waiting.delete(item);
+    running.add(item);
+    run(item);
   }
 }
 
-function markFailed(item, error) {
-  if (error?.name === "AbortError") return;
-  Object.assign(item, { state: "failed", error });
-}
-
-/** Pause all unfinished uploads. `resume` continues them. */
-export function pause() {
-  for (const item of items.filter((each) => active(each) || each.state === "waiting")) {
-    item.state = "paused";
-    item.stop?.abort();
-  }
-  notify();
-}
-
-export function resume() {
-  for (const item of items)
-    if (item.state === "paused" || item.state === "failed") item.state = "waiting";
+async function run(item) {
+  item.stop = new AbortController();
+  const outcome = await send(item).then(
+    (stored) => succeed(item, stored),
+    (error) => recover(item, error),
+  );
+  running.delete(item);
+  if (outcome) end(item, ...outcome);
+  else enqueue(item); // at the back, so that it holds up no other
   next();
 }
 
-/** Abort all unfinished uploads and clear the list. */
-export function cancel() {
-  for (const item of items.filter(({ state }) => state !== "done")) {
-    item.stop?.abort();
-    const known = localStorage.getItem(storageKey(item));
-    if (known) {
-      localStorage.removeItem(storageKey(item));
-      request(address(item, `/uploads/${JSON.parse(known).id}`), { method: "DELETE" }).catch(
-        () => {},
-      );
-    }
+function succeed({ bucket, key, file }, stored) {
+  retries = 0;
+  import("./panels/bucket/browser/thumbnails.js")
+    .then(({ keepUploaded }) => keepUploaded(bucket, key, file, Promise.resolve(stored)))
+    .catch(console.warn);
+  return ["done"];
+}
+
+/** Return [state, error] for an item whose request failed, or nothing to try it again. */
+async function recover(item, error) {
+  item.stop.abort();
+  const [target] = await findTargets(item.bucket, [item]).catch((refusal) => [{ refusal }]);
+  const isAway = TEMPORARY.has(target.refusal?.status);
+  // After a lost response, only the node knows whether the file is stored.
+  if (target.token === item.token || (isFolder(item) && target.token)) return succeed(item, target);
+  if (item.isCancelled) {
+    const isUnsure = item.mayBeStored && (isAway || item.sent === item.size);
+    return isUnsure ? ["failed", t("uploads.unconfirmed")] : ["skipped"];
   }
-  items = [];
-  notify();
+  if (error.name === "AbortError") return;
+  if (isAway) error = target.refusal;
+  else if (!TEMPORARY.has(error.status)) return ["failed", error];
+  else if (!error.status && ++item.breaks === BREAKS_MAX) return ["failed", t("uploads.broken")];
+  queue.away = error;
+  const seconds = Math.min(2 ** retries, 15);
+  retryTimer ??= setTimeout(() => {
+    retries += 1;
+    retryTimer = null;
+    next();
+  }, 1000 * seconds);
+}
+
+export function setPaused(isPaused) {
+  queue.isPaused = isPaused;
+  if (isPaused) for (const item of running) item.stop.abort();
+  next();
+}
+
+/** Skip all that is not stored. A request that may be storing its file gets time to respond. */
+export function cancel() {
+  for (const item of queue.items.filter(isOpen)) {
+    const { stop, mayBeStored } = item;
+    item.isCancelled = true;
+    if (running.has(item)) setTimeout(() => stop.abort(), mayBeStored ? CANCEL_MS : 0);
+    else if (waiting.delete(item) && mayBeStored)
+      recover(item).then((outcome) => end(item, ...outcome));
+    else end(item, "skipped");
+  }
+  queue.isPaused = queue.away = false;
 }
 
 const storageKey = ({ bucket, key, file }) =>
   `upload ${bucket} ${file.size} ${file.lastModified} ${key}`;
 
-function address({ bucket, key, file }, path) {
-  return `/api/objects/${bucket}${path}?${new URLSearchParams({ key, type: file.type, modified: file.lastModified })}`;
+/** The tokens of the files that the user chose to replace: a stored one, and earlier uploads. */
+const replaced = ({ stored, earlier }) =>
+  [stored.token, earlier?.token, earlier && replaced(earlier)].join("+");
+
+function address(item, path) {
+  const { bucket, key, file, token } = item;
+  const query = { key, type: file.type, modified: file.lastModified, token };
+  return `/api/objects/${bucket}${path}?${new URLSearchParams(query)}&replaces=${replaced(item)}`;
 }
 
+/** Browsers refuse to read a file that has changed since it was chosen. */
+async function read(blob) {
+  const buffer = await blob.arrayBuffer().catch(() => null);
+  if (buffer?.byteLength !== blob.size) throw new Error(t("uploads.unreadable"));
+  return buffer;
+}
+
+/** A fast hash that detects changes. Pages on plain HTTP have no crypto.subtle. */
+function checksum(buffer) {
+  const words = new Int32Array(buffer, 0, buffer.byteLength >> 2);
+  let sum = 0;
+  for (let at = 0; at < words.length; at++)
+    sum = Math.imul(sum ^ (sum >>> 15) ^ words[at], 0x2c1b3c6d);
+  return `${sum} ${new Uint8Array(buffer, words.byteLength)}`;
+}
+
+/** Store the item, or throw. A further call continues, even in a later page. */
 async function send(item) {
-  item.stop = new AbortController();
-  item.sent = 0;
-  const { bucket, key, file } = item;
-  const sent =
-    file.size <= SINGLE_PUT_BYTES
-      ? withRetry(item, () => put(item, address(item, "/content"), file, {}))
-      : sendParts(item);
-  import("./panels/bucket/browser/thumbnails.js")
-    .then(({ keepUploaded }) => keepUploaded(bucket, key, file, sent))
-    .catch(console.warn);
-  await sent;
-  Object.assign(item, { state: "done", sent: item.file.size, file: { size: item.file.size } });
-  notify();
-}
-
-async function sendParts(item) {
-  const { id, partBytes, arrived } = await withRetry(item, () => startOrResume(item));
-  const count = Math.ceil(item.file.size / partBytes);
-  const etags = [];
-  const sentByPart = {};
-  const left = [];
-  for (let number = 1; number <= count; number++) {
-    const part = item.file.slice((number - 1) * partBytes, number * partBytes);
-    const [etag, size] = arrived[number] ?? [];
-    if (size === part.size) {
-      etags[number - 1] = etag;
-      sentByPart[number] = size;
-    } else left.push([number, part]);
-  }
+  const { file, size } = item;
+  const { signal } = item.stop;
+  if (size <= SINGLE_PUT_BYTES) return put(item, "/content", file, signal);
+  item.upload ??=
+    JSON.parse(localStorage.getItem(storageKey(item))) ??
+    (await request(address(item, "/uploads"), { body: { size } }));
+  const { id, partBytes } = item.upload;
+  const parts = (item.upload.parts ??= []);
+  const slices = Array.from({ length: Math.ceil(size / partBytes) }, (_, at) =>
+    file.slice(at * partBytes, (at + 1) * partBytes),
+  );
+  for (const part of parts) item.sent += part?.size ?? 0;
+  const left = slices.entries();
   const worker = async () => {
-    for (let job = left.shift(); job; job = left.shift()) {
-      const [number, part] = job;
-      const path = address(item, `/uploads/${id}/parts/${number}`);
-      etags[number - 1] = (
-        await withRetry(item, () => put(item, path, part, sentByPart, number))
-      ).etag;
+    for (const [at, slice] of left) {
+      if (parts[at]) continue;
+      parts[at] = await put(item, `/uploads/${id}/parts/${at + 1}`, slice, signal);
+      item.breaks = 0;
+      localStorage.setItem(storageKey(item), JSON.stringify(item.upload));
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
-  const body = { etags, size: item.file.size };
-  const done = await withRetry(item, () =>
-    request(address(item, `/uploads/${id}/complete`), { body, signal: item.stop.signal }),
-  );
+  // A program can change a file and keep its date, so compare the file with what was sent.
+  for (const [at, slice] of item.mayBeStored ? [] : slices.entries()) {
+    if (checksum(await read(slice)) !== parts[at].sum) throw new Error(t("uploads.unreadable"));
+    signal.throwIfAborted();
+  }
+  Object.assign(item, { token: id, mayBeStored: true });
+  const body = { etags: parts.map(({ etag }) => etag), size };
+  return request(address(item, `/uploads/${id}/complete`), { body, signal });
+}
+
+/** Forget the multipart upload of an item that has ended. A new login may still resume it. */
+function discard(item) {
+  if (!item.upload || item.error?.status === 401) return;
   localStorage.removeItem(storageKey(item));
-  return done;
+  if (item.state !== "done")
+    request(address(item, `/uploads/${item.upload.id}`), { method: "DELETE" }).catch(console.warn);
 }
 
-/** Return the file's multipart upload: the earlier one if the node still has it, else a new one. */
-async function startOrResume(item) {
-  const known = JSON.parse(localStorage.getItem(storageKey(item)) ?? "null");
-  const { signal } = item.stop;
-  if (known) {
-    try {
-      return {
-        ...known,
-        arrived: await request(address(item, `/uploads/${known.id}`), { signal }),
-      };
-    } catch (error) {
-      if (error.code !== "NoSuchUpload") throw error;
-    }
-  }
-  const made = await request(address(item, "/uploads"), { body: { size: item.file.size }, signal });
-  localStorage.setItem(storageKey(item), JSON.stringify(made));
-  return { ...made, arrived: {} };
-}
-
-/** Retry `attempt` with increasing delays while the node is unreachable or busy. */
-async function withRetry(item, attempt) {
-  const { stop } = item;
-  for (let tries = 0; ; tries++) {
-    try {
-      const done = await attempt();
-      if (item.state === "away") item.state = "sending";
-      return done;
-    } catch (error) {
-      if (!(error instanceof ApiError) || !RETRYABLE_STATUSES.has(error.status)) {
-        stop.abort();
-        throw error;
-      }
-      Object.assign(item, { state: "away", error });
-      notify();
-      await wait(RETRY_SECONDS[Math.min(tries, RETRY_SECONDS.length - 1)], stop.signal);
-    }
-  }
-}
-
-function wait(seconds, signal) {
-  return new Promise((resolve, reject) => {
-    const stopped = () => reject(new DOMException("stopped", "AbortError"));
-    if (signal.aborted) return stopped();
-    setTimeout(resolve, seconds * 1000);
-    signal.addEventListener("abort", stopped, { once: true });
-  });
-}
-
-async function acquireSlot() {
-  if (freeSlots > 0) freeSlots -= 1;
-  else await new Promise((resolve) => queue.push(resolve));
-}
-
-function releaseSlot() {
-  const waiting = queue.shift();
-  if (waiting) waiting();
-  else freeSlots += 1;
-}
-
-/**
- * PUT a body with XMLHttpRequest, because fetch cannot report upload progress. `sentByPart` tracks
- * the bytes sent for each part.
- */
-async function put(item, path, body, sentByPart, part = 1) {
-  const { signal } = item.stop;
-  await acquireSlot();
+/** PUT with XMLHttpRequest, because fetch cannot report upload progress. */
+async function put(item, path, blob, signal) {
+  if (freeSlots-- <= 0) await new Promise((resolve) => slotQueue.push(resolve));
+  const xhr = new XMLHttpRequest();
   try {
-    return await new Promise((resolve, reject) => {
-      const stopped = () => reject(new DOMException("stopped", "AbortError"));
-      if (signal.aborted) return stopped();
-      const sending = new XMLHttpRequest();
-      const moved = (bytes) => {
-        sentByPart[part] = bytes;
-        item.sent = Object.values(sentByPart).reduce((sum, each) => sum + each, 0);
-        notify();
-      };
-      sending.open("PUT", path);
-      for (const header of Object.entries(consoleHeaders())) sending.setRequestHeader(...header);
-      sending.upload.onprogress = (event) => moved(event.loaded);
-      sending.onload = () => {
-        if (sending.status < 300) {
-          moved(body.size);
-          resolve(JSON.parse(sending.responseText));
-        } else reject(responseError(sending.status, sending.responseText));
-      };
-      sending.onerror = () => {
-        moved(0);
-        reject(new ApiError(0, "Unreachable", "no answer"));
-      };
-      sending.onabort = stopped;
-      signal.addEventListener("abort", () => sending.abort(), { once: true });
-      sending.send(body);
-    });
+    const buffer = await read(blob);
+    signal.throwIfAborted();
+    let sent = 0;
+    xhr.open("PUT", address(item, path));
+    for (const header of Object.entries(consoleHeaders())) xhr.setRequestHeader(...header);
+    xhr.upload.onprogress = ({ loaded }) => {
+      item.sent += loaded - sent;
+      sent = loaded;
+      queue.away = null;
+      notify();
+    };
+    signal.addEventListener("abort", () => xhr.abort());
+    item.mayBeStored = !item.upload;
+    xhr.send(new Blob([buffer]));
+    const sum = item.upload && checksum(buffer);
+    await new Promise((resolve) => (xhr.onloadend = resolve));
+    if (xhr.status === 200) return { ...JSON.parse(xhr.responseText), sum };
+    signal.throwIfAborted();
+    throw xhr.status ? responseError(xhr.status, xhr.responseText) : new ApiError(0, "Unreachable");
   } finally {
-    releaseSlot();
+    freeSlots += 1;
+    slotQueue.shift()?.();
   }
 }
 
 addEventListener("beforeunload", (event) => {
-  if (items.some((item) => active(item) || item.state === "waiting")) event.preventDefault();
+  if (!queue.isPaused && queue.items.some(isOpen)) event.preventDefault();
 });

@@ -7,10 +7,14 @@
 Every stored name gets a random suffix that the sender does not learn. Neither a response nor its
 timing therefore depends on the names in the folder, and nobody can supply a name such as
 `index.html` that has a meaning for a website or an application.
+
+With a random `token` in the query, the suffix derives from that token. A sender who got no response
+can then ask again, and gets 208 if the file has arrived.
 """
 
 from __future__ import annotations
 
+import hmac
 import re
 import unicodedata
 from collections import Counter
@@ -55,8 +59,10 @@ async def serve(visit: Visit) -> HttpResponse:
     request, link, context = visit.request, visit.link, visit.context
     if not is_from_script(request):
         return _page(visit)
-    suffix = token_text(context.entropy.token(_SUFFIX_BYTES))
-    name = stored_name(request.query.get("name", ""), suffix)
+    token = request.query.get("token", "").encode(errors="replace")
+    seed = link.token.encode() + (token or context.entropy.token(_SUFFIX_BYTES))
+    suffix = hmac.digest(link.bucket_id, seed, "sha256")[:_SUFFIX_BYTES]  # Senders lack this id.
+    name = stored_name(request.query.get("name", ""), token_text(suffix))
     key = (link.key + name).encode()
     if not name or len(key) > KEY_BYTES_MAX:
         raise Refusal(400, "links.bad_name")
@@ -68,6 +74,8 @@ async def serve(visit: Visit) -> HttpResponse:
         raise Refusal(411, "links.no_length")
     size = int(length[0])
     await _authorize(visit, key)
+    if token and (await visit.files.existing([key]))[0]:
+        return script_reply(208, _room(visit))
     if not received(context.catalog, link).has_room(link, context.links.arriving[link.id] + size):
         raise _full(visit)
     if size > PUT_BYTES_MAX:
@@ -141,7 +149,7 @@ async def _store(visit: Visit, key: bytes, size: int) -> None:
     usage = LinkUsage(state.settings, context.catalog, state.node)
     with closing(_CountedBody(visit, key, size, usage)) as body:
         try:
-            await visit.files.write(key, body, _headers(visit.request, key), replace=False)
+            await visit.files.write(key, body, _headers(visit.request, key), replaces=())
         except LinkFull as error:
             raise _full(visit) from error
         except (QuotaExceeded, DiskFull, PreconditionFailed):
@@ -162,8 +170,8 @@ def _headers(request: S3Request, key: bytes) -> Headers:
 
 def _page(visit: Visit) -> HttpResponse:
     t, until = visit.pages.t, visit.pages.until(visit.link.expires_ms)
-    states = ("waiting", "sent", "interrupted", "retry", "summary", "skipped", "folder")
-    texts = " ".join(f'data-{name}="{t(f"links.upload_{name}")}"' for name in states)
+    states = "waiting sent interrupted unreadable retry summary skipped folder"
+    texts = " ".join(f'data-{name}="{t(f"links.upload_{name}")}"' for name in states.split())
     content = (
         f"<p>{t('links.upload_hint')}</p>"
         f'<p>{t("links.room")} <strong id="room">{_room(visit)}</strong></p>'

@@ -1,51 +1,84 @@
-// The upload list in the corner, with progress and buttons to pause, resume and cancel.
+// The upload list in the corner: the progress, and what became of each entry.
 import { errorText } from "../api.js";
-import { bytes, duration, rate, sanitizeName, t } from "../texts.js";
-import { cancel, isOpen, pause, resume, useUploads } from "../uploads.js";
-import { html, useRef } from "../view.js";
+import { upload } from "../panels/bucket/browser/conflict.js";
+import { bytes, duration, hasText, rate, sanitizeName, t } from "../texts.js";
+import { cancel, isFolder, isOpen, queue, setPaused, useUploads } from "../uploads.js";
+import { html, useRef, useState } from "../view.js";
 import { ProgressBar } from "./status.js";
 
-const SHOWN = 6;
+const FAILED_SHOWN = 200;
 const WINDOW_MS = 8000;
 
-export function UploadList() {
-  const items = useUploads();
-  const speed = useSpeed(items);
-  if (!items.length) return null;
-  const total = items.reduce((sum, item) => sum + item.file.size, 0);
-  const sent = items.reduce((sum, item) => sum + item.sent, 0);
-  const open = items.filter(isOpen);
-  const failed = items.filter((item) => item.state === "failed");
-  const held = open.length > 0 && open.every((item) => item.state === "paused");
-  const away = open.find((item) => item.state === "away");
-  const shown = [...failed, ...open].slice(0, SHOWN);
-  const title = open.length ? t("uploads.open", { n: open.length }) : failed.length
-    ? t("uploads.failed", { n: failed.length }) : t("uploads.done", { n: items.length });
-  return html`
-    <section class="uploads" aria-label=${t("uploads.title")}>
-      <div class="spread"><strong role="status">${title}</strong><div class="row">
-        ${held || (!open.length && failed.length) ? html`<button class="button small" onClick=${resume}>${t("uploads.resume")}</button>`
-          : open.length > 0 && html`<button class="button small" onClick=${pause}>${t("uploads.pause")}</button>`}
-        <button class="button quiet small" onClick=${cancel}>${open.length ? t("cancel") : t("close")}</button></div></div>
-      ${open.length > 0 && html`<${ProgressBar} value=${total ? sent / total : 0} label=${t("uploads.title")} />
-        <p class="soft small-text">${away ? retryText(away.error) : t("uploads.sent", { sent: bytes(sent), total: bytes(total) })}
-          ${!held && !away && speed > 0 && ` · ${rate(speed)} · ${t("uploads.left", { time: duration((total - sent) / speed) })}`}</p>`}
-      <ul>${shown.map((item) => html`<li key=${item.id}><span class="one-line">${sanitizeName(item.key.split("/").pop())}</span>
-        ${item.state === "failed" ? html`<span class="error small-text">${errorText(item.error)}</span>`
-          : html`<span class="soft small-text">${bytes(item.sent)} / ${bytes(item.file.size)}</span>`}</li>`)}</ul>
-      ${open.length + failed.length > SHOWN && html`<p class="soft small-text">${t("uploads.more", { n: open.length + failed.length - SHOWN })}</p>`}
-    </section>`;
+export function add(...selection) {
+  dispatchEvent(new CustomEvent("uploads", { detail: { List } }));
+  upload(...selection);
 }
 
-/** Explain why an upload is waiting to retry: there was no response, or a temporary error. */
-const retryText = (error) => (error.status ? `${errorText(error)} ${t("uploads.later")}` : t("uploads.away"));
+function List() {
+  const items = useUploads();
+  const [limit, setLimit] = useState(FAILED_SHOWN);
+  if (queue.question || !items.length) return queue.question;
+  const lists = { open: [], failed: [], done: [], folders: [], numbered: [], skipped: [] };
+  for (const item of items) {
+    const isDone = item.state === "done";
+    lists[isOpen(item) ? "open" : isDone && isFolder(item) ? "folders" : item.state].push(item);
+    if (isDone && item.wanted) lists.numbered.push(item);
+  }
+  const { open, failed } = lists;
+  const [title, ...others] = Object.entries(lists).flatMap(([name, { length }]) =>
+    length ? t(`uploads.${name}`, { n: length }) : [],
+  );
+  const button = (text, run) =>
+    html`<button class="button small" onClick=${run}>${t(text)}</button>`;
+  const { isPaused } = queue;
+  return html`<section class="uploads" aria-label=${t("uploads.title")}>
+    <div class="spread"><strong role="status">${title}</strong><div class="row">
+      ${open.length > 0 && button(isPaused ? "uploads.resume" : "uploads.pause", () => setPaused(!isPaused))}
+      ${open.length ? button("cancel", cancel) : button("close", close)}</div></div>
+    ${open.length > 0 && html`<${Progress} items=${items} />`}
+    ${others.length > 0 && html`<p class="soft small-text">${others.join(" · ")}</p>`}
+    ${
+      failed.length > 0 &&
+      html`<ul tabindex="0">${failed.slice(0, limit).map(failure)}</ul><div class="row">
+      ${failed.some(mayRetry) && button("uploads.retry", retry)}
+      ${failed.length > limit && button("uploads.show_more", () => setLimit(limit + FAILED_SHOWN))}</div>`
+    }
+  </section>`;
+}
 
-/** Return the upload speed over the last few seconds, in bytes per second. */
-function useSpeed(items) {
+function close() {
+  queue.items = queue.items.filter(isOpen);
+  setPaused(false);
+}
+
+const mayRetry = ({ state, file }) => state === "failed" && file;
+
+function retry() {
+  const again = queue.items.filter(mayRetry);
+  const of = (id) => again.filter(({ bucket }) => bucket === id);
+  queue.items = queue.items.filter((item) => !mayRetry(item));
+  for (const id of new Set(again.map(({ bucket }) => bucket))) upload(id, of(id));
+}
+
+const failure = ({ key, error }) => html`<li>${sanitizeName(key)}<span class="error small-text">
+  ${hasText(`uploads.${error.code}`) ? t(`uploads.${error.code}`) : errorText(error)}</span></li>`;
+
+function Progress({ items }) {
+  const sum = (field) => items.reduce((before, item) => before + item[field], 0);
+  const [total, sent, now] = [sum("size"), sum("sent"), performance.now()];
   const seen = useRef([]);
-  const now = performance.now();
-  const sent = items.reduce((sum, item) => sum + item.sent, 0);
-  seen.current = [...seen.current.filter((one) => now - one.now < WINDOW_MS && one.sent <= sent), { now, sent }];
-  const first = seen.current[0];
-  return now - first.now < 500 ? 0 : ((sent - first.sent) * 1000) / (now - first.now);
+  seen.current = [
+    ...seen.current.filter((one) => now - one.now < WINDOW_MS && one.sent <= sent),
+    { now, sent },
+  ];
+  const [first] = seen.current;
+  const speed = now - first.now < 500 ? 0 : ((sent - first.sent) * 1000) / (now - first.now);
+  const { away, isPaused } = queue;
+  let text = t("uploads.sent", { sent: bytes(sent), total: bytes(total) });
+  if (away) text = away.status ? `${errorText(away)} ${t("uploads.later")}` : t("uploads.away");
+  else if (items.at(-1).state === "checking") text = t("files.checking");
+  else if (speed && !isPaused)
+    text += ` · ${rate(speed)} · ${t("uploads.left", { time: duration((total - sent) / speed) })}`;
+  return html`<${ProgressBar} value=${total && sent / total} label=${t("uploads.title")} />
+    <p class="soft small-text">${text}</p>`;
 }

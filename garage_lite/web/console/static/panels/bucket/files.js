@@ -3,13 +3,12 @@ import { useJobEnd } from "../../folder-jobs.js";
 import { Icon } from "../../parts/icon.js";
 import { lazy, withTexts } from "../../parts/lazy.js";
 import { More } from "../../parts/list.js";
-import { Spinner } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { isSystemFile, mediaKind } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
 import { isReadOnly, mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
-import { DropZone, UploadWatcher, useAdding } from "./browser/adding.js";
+import { adderTo, DropZone, UploadWatcher } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
 import { downloadArchive } from "./browser/content.js";
 import { useExistingFolder } from "./browser/folder-names.js";
@@ -46,7 +45,7 @@ export function Tab({ bucket, query, reload }) {
     { folder: at, search },
     Boolean(search),
   );
-  const { add, checking, question } = useAdding(bucket, at);
+  const add = adderTo(bucket, at);
   const [dialog, setDialog] = useState({});
   const [packing, setPacking] = useState(false);
   useBackToClose(dialog.name, () => setDialog({}));
@@ -94,7 +93,6 @@ export function Tab({ bucket, query, reload }) {
         options=${{ ...options, view, setView }} />
       <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value())} />
       ${error}
-      ${checking && html`<${Spinner} text=${t("files.checking")} />`}
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
       ${isEmpty && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
@@ -105,8 +103,7 @@ export function Tab({ bucket, query, reload }) {
       isCovered &&
       html`<${Dialogs} key=${dialog.name}
       ...${{ ...dialog, bucket, at, folder, open, archive, changed, close }} />`
-    }
-    ${question}`;
+    }`;
 }
 
 function SelectionActions({ bucket, at, selection, open, packing, download }) {

@@ -1,32 +1,18 @@
 // The ways to add files to a folder: the upload buttons and the drop zone.
 import { chosenFiles, droppedFiles } from "../../../file-input.js";
 import { Icon } from "../../../parts/icon.js";
+import { withTexts } from "../../../parts/lazy.js";
 import { withToast } from "../../../parts/toasts.js";
-import { UploadList } from "../../../parts/upload-list.js";
 import { t } from "../../../texts.js";
-import { upload, useUploads } from "../../../uploads.js";
+import { useUploads } from "../../../uploads.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
-import { existingKeys, PRESENT_MAX, Replace } from "./conflict.js";
-import { uploadKeys } from "./folder-names.js";
 
-/** Returns {add, checking, question}. `question` is the dialog about files that already exist. */
-export function useAdding(bucket, at) {
-  const [conflict, setConflict] = useState(null);
-  const [checking, setChecking] = useState(false);
-  const add = (found) =>
-    withToast(async () => {
-      dispatchEvent(new CustomEvent("uploads", { detail: { List: UploadList } }));
-      setChecking(found.length > PRESENT_MAX);
-      const files = await uploadKeys(bucket.id, at, found);
-      const there = await existingKeys(bucket.id, files);
-      if (there.size) setConflict({ files, there });
-      else upload(bucket.id, files);
-    }).finally(() => setChecking(false));
-  const question =
-    conflict &&
-    html`<${Replace} ...${conflict} bucket=${bucket} close=${() => setConflict(null)} />`;
-  return { add, checking, question };
-}
+/** Return a function that uploads the result of file-input.js to the folder `at`. */
+export const adderTo = (bucket, at) => (found) =>
+  withToast(async () => {
+    const { add } = await withTexts(import("../../../parts/upload-list.js"));
+    add(bucket.id, found, at);
+  });
 
 export function UploadButtons({ add }) {
   const files = useRef(null);
