@@ -163,7 +163,8 @@ def delete_the_file(page):
     page.get_by_label(f"Select {LOST}").check()
     press(page, "Delete")
     press(page.get_by_role("dialog"), "Delete")
-    expect(page.locator(".name-cell")).to_have_text([name for name in FILES if name != LOST])
+    left = [name for name in FILES if name != LOST]
+    expect(page.locator(".name-cell")).to_have_text(["My phone", *left])
 
 
 def restore_from_the_backup(page):
