@@ -282,6 +282,7 @@ SELECTION: Final = (
     "tests/e2e/test_long_lists.py::test_problems_do_not_wait_for_the_statistics",
     "tests/e2e/test_member.py",
     "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
+    "tests/e2e/test_photos.py::test_a_phone_s_photos_have_pictures[link-device1]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",
     "tests/e2e/test_vpn.py::test_a_peer_sets_the_first_password_and_logs_in_through_the_front",
     "tests/e2e/test_uploads.py::test_the_report_equals_what_is_stored",
