@@ -86,7 +86,7 @@ async function run(item) {
 function succeed({ bucket, key, file }, stored) {
   retries = 0;
   import("./panels/bucket/browser/thumbnails.js")
-    .then(({ keepUploaded }) => keepUploaded(bucket, key, file, Promise.resolve(stored)))
+    .then(({ keepUploaded }) => keepUploaded(bucket, key, file, stored))
     .catch(console.warn);
   return ["done"];
 }

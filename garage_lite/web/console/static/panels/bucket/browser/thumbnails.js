@@ -51,14 +51,11 @@ async function store(bucket, { key, content }, { blob, width, height }) {
   return { url: thumbnailOf(bucket, { key, id: (await response.json()).thumbnail.id }) };
 }
 
-/** Make the thumbnail of a local file while it is sent. `sent` resolves to the upload's response. */
-export async function keepUploaded(bucket, key, file, sent) {
+/** Make the thumbnail of a local file that was just stored as `content`. */
+export async function keepUploaded(bucket, key, file, { content }) {
   const entry = { key, size: file.size };
-  if (!needsThumbnail(entry)) return;
+  if (!content || !needsThumbnail(entry)) return;
   const made = decode(mediaKind(entry), file).catch(console.warn);
-  // The list of uploads reports a failure.
-  const { content } = await sent.catch(() => ({}));
-  if (!content) return;
   const kept = made.then((found) => found && store(bucket, { key, content }, found));
   uploading += 1;
   await remember(bucket, { key, content }, kept).finally(() => (uploading -= 1));
