@@ -5,10 +5,13 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from tests.e2e.backup_pages import SLOW, read_and_confirm_the_sheet, running_box, usb_disk
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.photos import noisy
+from tests.e2e.wizard_user import Person
+from tests.privileged.host import SimDisk
 
 SCREENS = {"laptop": {"width": 1280, "height": 720}, "phone": {"width": 390, "height": 664}}
 FOLDER_BYTES_MAX = 72_000
@@ -161,6 +164,32 @@ def test_an_operator_finds_the_rest(browser, home, screen):
         expect(page.locator(".health.warn h2")).to_have_text("Your files need a second copy")
         expect(page.get_by_text("recovery kit")).to_have_count(0)
         look(page, f"overview-{screen}")
+
+
+def test_the_first_backup_is_five_clicks_from_power_on(browser, tmp_path):
+    (tmp_path / "usb").mkdir()
+    disks = SimDisk("sda", model="Samsung T7"), usb_disk(tmp_path / "usb")
+    with running_box(tmp_path / "box", *disks) as (box, _), opened(browser) as (page, _):
+        person = Person(page)
+        page.goto(box.url)
+        person.type("Setup code", box.setup_code())
+        person.type("New password", PASSWORD)
+        for name in ("Start", "Next", "Create bucket", "Set up a backup"):
+            person.click(name)
+        expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
+        person.type("Password", PASSWORD)
+        person.click("Save")
+        assert (person.clicks, person.typed) == (5, 3)
+        read_and_confirm_the_sheet(page)
+        expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
+        follow(navigation(page), "Overview")
+        # The simulated disks are folders on one file system.
+        expect(page.locator(".health.warn")).to_contain_text("need a second copy", **SLOW)
+        (backup,) = box.asked("GetBackupStatus")["destinations"]
+        places = {backup["destination"]: {"sharesDisk": False}}
+        page.route("**/api/backup/places", lambda route: route.fulfill(json=places))
+        page.reload()
+        expect(page.locator(".health.good")).to_contain_text("a second copy in a backup", **SLOW)
 
 
 def test_the_files_say_when_there_is_a_problem(browser, home):

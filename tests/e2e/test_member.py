@@ -144,6 +144,7 @@ def test_a_members_first_day(page, browser, node):
         look(own, "wrong-code")
         own.get_by_label("Code").fill(codes[0])
         press(own, "Log in")
+        visit(own, "Files")
         expect(own.get_by_role("rowheader")).to_have_count(2)
         remove_second_factor(own, codes[1])
 
