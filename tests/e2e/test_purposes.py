@@ -47,6 +47,7 @@ def test_a_deleted_file_is_kept_for_30_days(browser, box):
         (rule,) = s3.get_bucket_lifecycle_configuration(**bucket)["Rules"]
     assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     assert rule["Expiration"] == {"ExpiredObjectDeleteMarker": True}
+    assert rule["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
 
 
 def test_a_private_video_is_not_served(browser, box):
