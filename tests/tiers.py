@@ -286,6 +286,8 @@ SELECTION: Final = (
     "tests/e2e/test_second_box.py::test_by_an_invitation",
     "tests/e2e/test_vpn.py::test_a_peer_sets_the_first_password_and_logs_in_through_the_front",
     "tests/e2e/test_uploads.py::test_the_report_equals_what_is_stored",
+    "tests/e2e/test_first_screen.py::test_the_first_photo_is_two_clicks_from_the_login",
+    "tests/e2e/test_console.py::test_the_first_page_is_light",
     "tests/packaging/test_javascript.py",
     # power-cuts
     "tests/durability/test_doctor.py::test_a_damaged_node_serves_what_is_left",

@@ -29,6 +29,10 @@ def log_in(page, box, password):
     page.locator("main form .button.primary").click()
 
 
+def open_overview(page):
+    page.get_by_role("link", name="Overview").click(**SLOW)
+
+
 def usb_disk(contents):
     return SimDisk(
         "sdb", model="WD Elements", file_system="exfat", uuid="12AB-34CD", contents=contents

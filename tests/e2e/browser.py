@@ -105,6 +105,11 @@ def opened(browser: Browser, **options: Any) -> Iterator[tuple[Page, Watched]]:
         watched.check()
 
 
+def prefer_lists(page: Page) -> None:
+    """Open folders of photos as lists, as after the user has chosen that view."""
+    page.add_init_script("if (location.host) localStorage['photos view'] ??= 'list'")
+
+
 def picture(page: Page, name: str, *, full_page: bool = True) -> None:
     """Save a screenshot of the page if SCREENSHOTS is set."""
     if SCREENS is not None:

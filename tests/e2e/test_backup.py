@@ -21,6 +21,7 @@ from tests.e2e.backup_pages import (
     expect_restored,
     log_in,
     look,
+    open_overview,
     press,
     read_and_confirm_the_sheet,
     restore_into,
@@ -146,6 +147,7 @@ def old(browser, tmp_path_factory):
         box.set_up(finish=True)
         key = store(box)
         log_in(page, box, PASSWORD)
+        open_overview(page)
         expect(page.get_by_text("This node has no backup yet")).to_be_visible()
         page.get_by_role("link", name="Backups", exact=True).click()
         press(page, "Set up backups")
@@ -338,6 +340,7 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             second.set_up("parents", cluster="join", join=first.cli("node", "invite", "-q").strip())
             app_key = store(first)
             log_in(page, first, PASSWORD)
+            open_overview(page)
             expect(page.get_by_text("one of its nodes should back it up")).to_be_visible()
             page.get_by_role("link", name="Backups", exact=True).click()
             press(page, "Set up backups")
@@ -377,6 +380,7 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
         for page, box in ((guest, guest_box), (host, host_box)):
             box.set_up(finish=True)
             log_in(page, box, PASSWORD)
+            open_overview(page)
             page.get_by_role("link", name="Backups", exact=True).click()
         store(guest_box)
         press(host, "Invite a friend")
@@ -482,6 +486,7 @@ def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path
         wait_for_node(box)
         with opened(browser) as (page, _):
             log_in(page, box, NEW_PASSWORD)
+            open_overview(page)
             expect(page.get_by_text("backups and alerts are off")).to_be_visible()
             page.get_by_role("link", name="Backups", exact=True).click()
             expect(page.get_by_text("This node is a trial restore")).to_be_visible()

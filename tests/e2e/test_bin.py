@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import WIDE, check_accessible, check_fits, picture
+from tests.e2e.browser import WIDE, check_accessible, check_fits, picture, prefer_lists
 from tests.e2e.client import Client
 from tests.web.console.visitor import PASSWORD, new_member
 
@@ -77,6 +77,7 @@ def select_ranges(page, status):
 def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
     keys = [f"Trip/{n}.jpg" for n in range(1, 261)]
     at, url = filled(node, client, "large", keys)
+    prefer_lists(page)
     page.goto(f"{url}/files?at=Trip/")
     status, names = page.locator(".chosen [role=status]"), page.locator(".versions strong")
     select_ranges(page, status)
@@ -118,6 +119,7 @@ def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
 
     page.goto(f"{url}/files?at=Trip/")
     page.get_by_label("Sort order").select_option("name_descending")
+    expect(page.locator(".name-cell").first).to_have_text("260.jpg")
     press(page, "Grid")
     page.reload()
     expect(page.locator(".tiles > li").first).to_contain_text("260.jpg")
@@ -183,7 +185,7 @@ def test_a_member_searches_everything_and_restores_without_quota(page, node, cli
     expect(page.locator(".found a")).to_have_text(["Été", keys[0], keys[3]])
     look(page, "search-all")
     page.get_by_role("link", name=keys[3]).click()
-    expect(page.locator(".name-cell")).to_have_text(["été 2.jpg"])
+    expect(page.locator(".tiles > li")).to_have_text(["été 2.jpg"])
     page.go_back()
     expect(page.locator(".found a")).to_have_count(3)
 

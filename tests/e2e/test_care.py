@@ -215,7 +215,8 @@ def test_nodes_that_are_off_are_shown_even_without_a_quorum(
     page.route("**/v2/GetClusterStatistics", lambda route: route.fulfill(status=503, json=few))
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("Some files can’t be read or written right now")).to_be_visible()
-    expect(page.get_by_role("link", name="Manage nodes")).to_be_visible()
+    page.get_by_role("link", name="Advanced").click()
+    expect(page.locator(".node-cards > li")).to_have_count(1)
 
 
 def test_a_layout_can_be_applied_when_too_few_are_on(watched, node, client):
@@ -266,6 +267,7 @@ def test_it_says_how_long_data_will_be_on_the_move(
     # The blocks of a first copy follow for weeks after the layout change has ended.
     here["resyncSecsLeft"], moves["updateTrackers"] = 19 * 86400, None
     end = datetime.now() + timedelta(days=19)
+    status["nodes"].append(status["nodes"][0] | {"id": "ab" * 32, "resyncSecsLeft": None})
     page.goto(f"{node.url}/#/overview")
     until = f"Online, syncing until about {end.day} {end:%b}"
     expect(page.get_by_text(until)).to_be_visible()

@@ -119,4 +119,4 @@ def test_a_forgotten_password_is_replaced_at_the_box(browser: Browser, box: Appl
         expect(page.get_by_role("heading", level=1)).to_have_text("Set a password for this node")
         expect(page.get_by_text("are not affected")).to_be_visible()
         claim(page, code, "another good password")
-        expect(page.get_by_role("heading", level=1)).to_have_text("Files")
+        expect(page.get_by_role("heading", level=1)).to_have_text("first")

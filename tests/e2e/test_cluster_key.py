@@ -42,7 +42,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
                 page.get_by_role("button", name="Download", exact=True).click()
             phrase = page.get_by_role("dialog").locator("code").inner_text()
             press(page, "Done")
-            page.get_by_role("link", name="Security", exact=True).click()
+            page.goto(f"{box.url}/#/settings/security")
             expect(page.get_by_text("in a kit or backup")).to_have_count(2, **SLOW)
             page.goto("about:blank")
 

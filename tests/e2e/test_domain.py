@@ -107,7 +107,7 @@ def share_and_visit(page, box, ca):
     assert site in box.cli("bucket", "info", "blog")
     page.goto(f"{box.url}/#/buckets/{bucket}/files")
     page.get_by_role("button", name="index.html", exact=True).click()
-    press(page, "Share")
+    press(page.get_by_role("dialog"), "Share")
     press(page, "Create link")
     link = page.locator("dialog code", has_text="/_s/").inner_text()
     assert link.startswith(f"{box.public()}/_s/")

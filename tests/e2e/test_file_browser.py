@@ -10,7 +10,15 @@ import zlib
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import (
+    NARROW,
+    WIDE,
+    check_accessible,
+    check_fits,
+    opened,
+    picture,
+    prefer_lists,
+)
 from tests.e2e.client import Client
 from tests.waiting import until
 
@@ -65,7 +73,8 @@ def test_sort_search_and_download_a_selection(page, node, client):
         page.get_by_role("button", name="Download", exact=True).click()
     assert download.value.suggested_filename == "sorted.zip"
     with zipfile.ZipFile(download.value.path()) as found:
-        assert found.namelist() == [f"sorted/{hostile}", "sorted/trip/IMG_1.jpg"]
+        renamed = "sorted/_img src=x_ _a_~0bc6157cd1b5143a.txt"  # so that Windows accepts it
+        assert found.namelist() == [renamed, "sorted/trip/IMG_1.jpg"]
     page.get_by_role("searchbox").fill("mg_")
     expect(names).to_have_text(["trip/IMG_1.jpg"])
 
@@ -237,7 +246,7 @@ def test_every_file_of_a_large_upload_is_checked_and_both_can_be_kept(page, node
     expect(page.get_by_role("dialog")).to_have_count(0)
     choose("cat.jpg", "cat (3).jpg")
     page.get_by_role("button", name="Keep both").click()
-    expect(page.locator(".name-cell")).to_have_count(4)
+    expect(page.locator(".tiles > li")).to_have_count(4)
     names = ("cat.jpg", "cat (2).jpg", "cat (4).jpg")
     found = [client.call("GET", f"{at}/content", key=name).body for name in names]
     assert found == [b"old", b"older", b"new"]
@@ -300,6 +309,7 @@ def test_files_and_previews_get_most_of_a_phone_screen(browser, node, client):
     files = {f"Noël/{n}.png": png(n) for n in range(8)} | {"Noël/9.HEIC": b"\0\0\0\x0cftypheic"}
     with opened(browser, viewport=NARROW, locale="fr-FR") as (page, _):
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
+        prefer_lists(page)
         bucket = open_with(page, node, client, "famille", files).rpartition("/")[2]
         client.ask("POST", "/v2/SetBucketVersioning", {"bucketId": bucket, "enabled": True})
         page.reload()

@@ -9,6 +9,7 @@ SIZES = {"upright": {"width": 390, "height": 844}, "sideways": {"width": 844, "h
 
 
 def look(page, name):
+    expect(page.locator("h1")).to_be_visible()
     check_accessible(page)
     for suffix, size in (SIZES | {"wide": WIDE}).items():
         page.set_viewport_size(size)

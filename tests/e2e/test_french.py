@@ -84,6 +84,7 @@ def test_a_bucket_on_a_phone(french_page, watched, node):
     page.goto(f"{node.url}/#/buckets")
     page.reload()
     page.get_by_role("link", name="photos").click()
+    page.get_by_role("link", name=french("bucket.open_settings")).click()
     tab = page.locator(".tabs").get_by_role("link", name=french("bucket.settings"))
     expect(tab).to_be_in_viewport(ratio=1)
     tab.click()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from playwright.sync_api import Browser, expect
 
-from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import NAME, NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
 
 
@@ -47,3 +47,15 @@ def test_logging_in_again_returns_to_the_same_page(browser: Browser, node: Conso
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
         expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()
+
+
+def test_a_cookie_that_the_browser_refuses_is_explained(browser, node):
+    """A browser lets no page on plain HTTP replace a cookie that it got over HTTPS."""
+    with opened(browser) as (page, _):
+        secure = {"name": "gl_s", "value": "x", "domain": NAME, "path": "/", "secure": True}
+        page.context.add_cookies([secure])
+        page.goto(node.url)
+        expect(page.get_by_role("alert")).to_have_count(0)
+        page.get_by_label("Password").fill(PASSWORD)
+        page.get_by_role("button", name="Log in").click()
+        expect(page.get_by_role("alert")).to_contain_text("did not keep the login")

@@ -55,7 +55,7 @@ def test_compliance_mode_must_be_confirmed(page, node, client):
 
 
 def test_a_vault_shows_its_former_days_and_the_keys_of_its_policy(page, node, client):
-    info = visit(page, node, client, "safe", "access")
+    info = visit(page, node, client, "safe", "settings?page=advanced")
     for days in (9, 2):
         request = {"globalAlias": "safe", "mode": "compliance", "days": days}
         key = client.ask("POST", "/v2/CreateVault", request)["key"]["accessKeyId"]
@@ -64,6 +64,7 @@ def test_a_vault_shows_its_former_days_and_the_keys_of_its_policy(page, node, cl
     text = json.dumps({"Statement": allow | {"Resource": "arn:aws:s3:::safe/*"}})
     page.get_by_label("Policy as JSON").fill(text)
     page.get_by_role("dialog").get_by_role("button", name="Save").click()
+    page.get_by_role("link", name="Access", exact=True).click()
     expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
     page.goto(f"{node.url}/#/buckets/{info()['id']}/settings?page=protection")
     expect(page.get_by_text("This bucket is a vault")).to_be_visible()
@@ -117,7 +118,7 @@ def test_presets(watched, node, client):
 def test_policy(watched, node, client):
     page, seen = watched
     seen.tolerated = ["400 (Bad Request)"]
-    info = visit(page, node, client, "inbox", "access")
+    info = visit(page, node, client, "inbox", "settings?page=advanced")
     dialog, warning = page.get_by_role("dialog"), page.get_by_text("lets anyone write")
 
     def save(text):

@@ -22,10 +22,13 @@ def client_after_wizard(browser, box, purpose, name):
     with opened(browser) as (page, watched):
         watched.tolerated = [ICON]
         log_in(page, box, PASSWORD)
+        page.get_by_text("For a server application").click()
         page.locator(f"[name=purpose][value={purpose}]").check()
         page.locator("[name=bucket]").fill(name)
         picture(page, "purposes")
         page.locator("main form .button.primary").click()
+        if purpose == "files":
+            page.get_by_text("Connect an application").click()
         press(page, "Test the connection")
         expect(page.get_by_text("It works")).to_be_visible(**SLOW)
     key = json.loads(box.cli("json-api", "GetKeyInfo", '{"search": "GK", "showSecretKey": true}'))

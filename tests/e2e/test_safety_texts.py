@@ -14,9 +14,9 @@ from tests.stored_blocks import stored_blocks
 
 
 def test_one_copy_and_the_kit_are_described_as_they_are(page, node):
-    page.goto(f"{node.url}/#/overview")
+    page.goto(f"{node.url}/#/advanced")
     expect(page.get_by_text("There is only one copy of your files")).to_be_visible()
-    page.goto(f"{node.url}/#/settings")
+    page.goto(f"{node.url}/#/advanced/kit")
     kit = page.get_by_text("This file restores the node")
     expect(kit).to_contain_text("It is not a backup of your files.")
     expect(page.get_by_role("link", name="How to make backups")).to_be_visible()

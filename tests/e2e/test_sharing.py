@@ -87,13 +87,14 @@ def test_a_link_is_created_listed_and_revoked(page, node, client, size):
     picture(page, f"share-{size[0]}")
     assert fetch(node, url)[:2] == (200, b"for you")
     page.get_by_role("link", name="Manage links").click()
-    expect(page.locator(".share-links strong")).to_have_text(name)
+    row = page.locator(".share-links > li").filter(has_text=url[-6:])
+    expect(row.locator("strong")).to_have_text(name)
     check_accessible(page)
     check_fits(page)
     picture(page, f"share-links-{size[0]}")
-    page.get_by_role("button", name="Revoke").click()
+    row.get_by_role("button", name="Revoke").click()
     dialog.get_by_role("button", name="Revoke").click()
-    expect(page.get_by_text("No share links.")).to_be_visible()
+    expect(row).to_have_count(0)
     assert fetch(node, url)[0] == 404
 
 

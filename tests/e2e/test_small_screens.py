@@ -77,7 +77,7 @@ def test_a_phone_shows_files_without_scrolling(browser, node, client, locale, is
         page.goto(f"{url}/deleted?at=Album/")
         page.locator(".bin [data-entry-box]").first.check()
         look(".bin li", "bin")
-        expect(page.locator(".tabs")).to_have_count(0 if is_member else 1)
+        expect(page.locator(".bucket-head [href$=settings]")).to_have_count(0 if is_member else 1)
         page.goto(f"{url}/files?at=Other/Read/")
         page.set_viewport_size(UPRIGHT)
         page.locator(".more-tools").click()

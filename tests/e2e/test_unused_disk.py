@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.backup_pages import SLOW, log_in, running_box, schedule, usb_disk
+from tests.e2e.backup_pages import SLOW, log_in, open_overview, running_box, schedule, usb_disk
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.privileged.host import SimDisk
 
@@ -31,6 +31,7 @@ def test_a_new_disk_is_recommended_until_there_is_a_backup(browser, running, tmp
         link = page.get_by_role("link", name="Use it for backups")
         with page.expect_response("**/api/backup/suggestion", **SLOW):
             log_in(page, box, PASSWORD)
+            open_overview(page)
         expect(page.get_by_text("This node has no backup yet")).to_be_visible()
         expect(link).to_be_hidden()
 

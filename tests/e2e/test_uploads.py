@@ -302,6 +302,30 @@ def test_files_whose_connection_always_breaks_hold_up_no_other(f):
     assert uploaded == 1 and ["connection broke" in reason for _, reason in failed] == [True] * 3
 
 
+def test_the_report_outlasts_the_login(f, node):
+    held, prompts = f.hold(), []
+    f.page.on("dialog", lambda dialog: (prompts.append(dialog.type), dialog.dismiss()))
+    f.choose(*(f.make(f"{n}.txt") for n in range(8)))
+    f.wait(lambda: len(held) == 3)
+    f.page.context.clear_cookies()
+    f.page.unroute(PUTS)
+    uploaded, _, failures = f.report()
+    assert (uploaded + len(failures), prompts) == (8, []) and uploaded == len(f.listed()) <= 3
+    assert all("no longer logged in" in reason for *_, reason in failures)
+    f.page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
+    f.press("Try again")
+    expect(f.list).to_contain_text("8 files uploaded")
+    assert len(f.listed()) == 8
+
+
+def test_a_dropped_name_that_is_not_utf_8_is_reported(f):
+    f.make("Old/kept.txt")
+    f.make(os.fsdecode(b"Old/caf\xe9.txt"))
+    f.drop(f.path / "Old")
+    uploaded, _, [(name, *_, reason)] = f.report()
+    assert (uploaded, name, f.listed()) == (1, "Old/", ["Old/kept.txt"]) and "Rename it" in reason
+
+
 def test_cancel_says_what_was_stored(f):
     held = f.hold()
     f.choose(*(f.make(str(n)) for n in range(10)))

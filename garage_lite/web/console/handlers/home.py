@@ -19,6 +19,8 @@ from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE, WizardEven
 async def show(ctx: RequestContext) -> web.StreamResponse:
     if ctx.session is None:
         can_log_in = ctx.console.account.is_claimed or has_accounts(ctx)
+        if can_log_in and ctx.request.headers.get("Referer", "").endswith("/login"):
+            return see_other("/login?no-cookie")  # The browser has not kept a login's cookie.
         return see_other("/login" if can_log_in else "/setup")
     if ctx.is_member:
         return _console_page(ctx)

@@ -60,6 +60,8 @@ async def show_login(ctx: RequestContext) -> web.StreamResponse:
         return see_other("/")
     if ctx.unverified is not None:
         return _form(ctx, above=notice(ctx.unverified.message, "bad"))
+    if "no-cookie" in ctx.request.query:
+        return _form(ctx, above=notice(ctx.t("welcome.no_cookie"), "bad"))
     return _form(ctx)
 
 

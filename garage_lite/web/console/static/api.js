@@ -72,9 +72,9 @@ function noteOffline({ ok, headers }) {
   dispatchEvent(new Event("quorum"));
 }
 
-/** Return the ApiError for an error response. A 401 also redirects to the login page. */
+/** Return the ApiError for an error response. A 401 also leads to the login page, unless uploads.js objects. */
 export function responseError(status, text) {
-  if (status === 401) goToLogin();
+  if (status === 401 && dispatchEvent(new Event("logged-out", { cancelable: true }))) location.assign(`/login#${location.hash.slice(1)}`);
   let details = {};
   try {
     details = parse(text) ?? {};
@@ -82,10 +82,6 @@ export function responseError(status, text) {
     // The response came from a proxy, so only its status is usable.
   }
   return new ApiError(status, details.code ?? `Status${status}`, details.message ?? t("error.status", { n: status }), details);
-}
-
-function goToLogin() {
-  location.assign(`/login#${location.hash.slice(1)}`);
 }
 
 /** Call an Admin API operation that reads. */

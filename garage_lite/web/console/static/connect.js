@@ -1,4 +1,5 @@
 // Setup wizard: adds copy buttons, and masks the secret key until the user reveals it.
+import { copy } from "./parts/copy.js";
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
@@ -13,23 +14,14 @@ function buttonAfter(element, label, action) {
   return button;
 }
 
-/** Copy text. The Clipboard API is unavailable over plain HTTP, so fall back to execCommand. */
-async function copy(text) {
-  if (navigator.clipboard) return navigator.clipboard.writeText(text);
-  const area = document.createElement("textarea");
-  area.value = text;
-  document.body.append(area);
-  area.select();
-  document.execCommand("copy");
-  area.remove();
-}
-
 for (const element of document.querySelectorAll("[data-copy]")) {
   const text = element.textContent;
   const label = t("connect.copy");
   const button = buttonAfter(element, label, async (self) => {
-    await copy(text);
-    self.textContent = t("connect.copied");
+    self.textContent = await copy(text).then(
+      () => t("connect.copied"),
+      () => t("copy_failed"),
+    );
     setTimeout(() => (self.textContent = label), 2000);
   });
   const what = element.closest("dd")?.previousElementSibling?.textContent;

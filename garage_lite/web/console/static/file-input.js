@@ -22,31 +22,29 @@ function wanted(found) {
 export async function droppedFiles(transfer) {
   // The browser clears the list when the event ends, so read all entries before the first await.
   const taken = [...transfer.items].map((item) => item.webkitGetAsEntry() ?? item.getAsFile());
-  const found = [];
-  for (const one of taken) {
-    if (one instanceof File) found.push({ path: one.name, file: one });
-    else if (one) await walk(one, "", found);
-  }
-  return wanted(found);
+  const read = (one) => (one instanceof File ? { path: one.name, file: one } : walk(one, ""));
+  return wanted((await Promise.all(taken.filter(Boolean).map(read))).flat());
 }
 
-async function walk(entry, above, found) {
+async function walk(entry, above) {
   const path = above + entry.name + (entry.isFile ? "" : "/");
+  // Chromium gives an empty name to a file whose name is not UTF-8.
+  if (!entry.name) return [{ path: above, error: t("uploads.unnamed") }];
+  const found = [];
   try {
-    if (entry.isFile)
-      return found.push({ path, file: await new Promise((...ends) => entry.file(...ends)) });
+    if (entry.isFile) return [{ path, file: await new Promise((...ends) => entry.file(...ends)) }];
     const reader = entry.createReader();
-    const before = found.length;
     for (;;) {
       // readEntries returns about a hundred entries at a time, and an empty list at the end.
       const some = await new Promise((...ends) => reader.readEntries(...ends));
       if (!some.length) break;
-      for (const each of some) await walk(each, path, found);
+      found.push(await Promise.all(some.map((each) => walk(each, path))));
     }
-    if (found.slice(before).every(isSystem)) found.push({ path, file: new File([], "") });
+    if (found.flat(2).every(isSystem)) found.push({ path, file: new File([], "") });
   } catch {
     found.push({ path, error: t("uploads.unreadable") });
   }
+  return found.flat(2);
 }
 
 /** Return the files of an <input type="file">, with or without `webkitdirectory`. */

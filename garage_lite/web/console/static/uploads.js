@@ -235,6 +235,11 @@ async function put(item, path, blob, signal) {
   }
 }
 
+// The login page would take the place of the report.
+addEventListener("logged-out", (event) => {
+  if (queue.items.some((item) => isOpen(item) || item.state === "failed")) event.preventDefault();
+});
+
 addEventListener("beforeunload", (event) => {
   if (!queue.isPaused && queue.items.some(isOpen)) event.preventDefault();
 });

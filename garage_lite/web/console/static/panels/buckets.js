@@ -9,7 +9,7 @@ import { go, to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
 import { isReadOnly, user } from "../user.js";
 import { html, useEffect, useState } from "../view.js";
-import { nameOf, titleOf } from "./bucket/name.js";
+import { titleOf } from "./bucket/name.js";
 import { AccountQuota, StateTags } from "./bucket/state.js";
 
 const Bucket = lazy(() => import("./bucket/bucket.js"), "Bucket", Spinner);
@@ -21,7 +21,7 @@ const TransferPage = lazy(() => withTexts(import("./transfer/page.js")), "Transf
 
 const SECONDS = 15;
 
-const fetchBuckets = async (signal) => sortedBy(await readAll("ListBucketsInfo", signal), nameOf);
+const fetchBuckets = async (signal) => sortedBy(await readAll("ListBucketsInfo", signal), titleOf);
 
 const mayTransfer = () => user.administrator && !isReadOnly();
 

@@ -101,7 +101,7 @@ function BucketChoice() {
 
 function bucketNames(key) {
   const byPolicy = [...(key.presets ?? []), ...(key.policyBuckets ?? []), ...(key.identityBuckets ?? [])];
-  return [...new Set([...key.buckets.map(keyBucketName), ...byPolicy.map((each) => each.bucketName)])];
+  return [...new Set([...key.buckets.map(keyBucketName), ...byPolicy.map(({ bucketName, prefix }) => (prefix ? `${bucketName}/${sanitizeName(prefix)}` : bucketName))])];
 }
 
 function firstBuckets(key) {

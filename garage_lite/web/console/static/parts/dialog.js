@@ -20,7 +20,10 @@ export function Dialog({ title, close, wide, children }) {
 }
 
 /** A form in a dialog. If `submit(fields)` throws, the dialog shows the error and stays open. */
-export function FormDialog({ title, close, submit, action, danger, wide, children }) {
+export const FormDialog = ({ title, wide, ...form }) => html`
+  <${Dialog} title=${title} close=${form.close} wide=${wide}><${Form} ...${form} done=${form.close} /><//>`;
+
+export function Form({ close, submit, done, action, danger, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
   const sent = async (event) => {
@@ -29,23 +32,21 @@ export function FormDialog({ title, close, submit, action, danger, wide, childre
     setError(null);
     try {
       await submit(Object.fromEntries(new FormData(event.target)));
-      close();
+      done?.();
     } catch (failed) {
       setError(failed);
       setBusy(false);
     }
   };
   return html`
-    <${Dialog} title=${title} close=${close} wide=${wide}>
-      <form class="stack" onSubmit=${sent}>
-        ${children}
-        ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
-        <div class="actions">
-          <button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-          <button class="button primary ${danger ? "danger" : ""}" disabled=${busy}>${action}</button>
-        </div>
-      </form>
-    <//>`;
+    <form class="stack" onSubmit=${sent}>
+      ${children}
+      ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
+      <div class="actions">
+        <button type="button" class="button" onClick=${close}>${t("cancel")}</button>
+        <button class="button primary ${danger ? "danger" : ""}" disabled=${busy}>${action}</button>
+      </div>
+    </form>`;
 }
 
 /** The password field for actions that require the password again. */

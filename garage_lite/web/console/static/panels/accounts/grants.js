@@ -56,7 +56,7 @@ function NewGrant({ name, close, reload }) {
     <${QueryResult} result=${result}>${() => (place ? fields() : html`<p>${t("buckets.none")}</p>`)}<//><//>`;
 }
 
-export const quotaText = ({ quota, usedBytes }) =>
+const quotaText = ({ quota, usedBytes }) =>
   t("people.used", { size: usedBytes === null ? "?" : bytes(usedBytes), limit: bytes(quota) });
 
 export function Quota({ account, update }) {

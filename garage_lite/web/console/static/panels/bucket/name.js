@@ -14,7 +14,7 @@ export const titleOf = (bucket) => (bucket.member?.hasDefaultName ? t("files.own
 
 /** Return the buckets as the `options` of a `Choice`. */
 export const bucketOptions = (buckets) =>
-  sortedBy(buckets, nameOf).map((bucket) => ({ value: bucket.id, text: sanitizeName(nameOf(bucket)) }));
+  sortedBy(buckets, titleOf).map((bucket) => ({ value: bucket.id, text: sanitizeName(titleOf(bucket)) }));
 
 /** Return the display name of a bucket in an access key's list of buckets. */
 export const keyBucketName = (bucket) => commonName(bucket) ?? bucket.localAliases[0] ?? bucket.id.slice(0, 8);

@@ -2,9 +2,9 @@
 // access to a folder.
 import { change, request } from "../../api.js";
 import { Address } from "../../parts/address.js";
-import { Dialog, Field } from "../../parts/dialog.js";
+import { Dialog, Field, Form } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
-import { ErrorNotice, Notice } from "../../parts/status.js";
+import { Notice } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { mayWrite, user } from "../../user.js";
@@ -76,28 +76,13 @@ function Purposes({ bucket, name, make, close }) {
 
 function Options({ kind, make, close }) {
   const [hours, setHours] = useState(kind === "file" ? 24 : 168);
-  const [error, setError] = useState(null);
-  const [busy, setBusy] = useState(false);
-  const submit = async (event) => {
-    event.preventDefault();
-    const fields = new FormData(event.target);
-    setBusy(true);
-    await make({
-      kind,
-      seconds: hours * 3600,
-      password: fields.get("link-password"),
-      limitBytes: Math.round(fields.get("limit") * 1e9),
-    }).catch(setError);
-    setBusy(false);
-  };
-  return html`<form class="stack" onSubmit=${submit}>
+  const submit = ({ "link-password": password, limit = 0 }) =>
+    make({ kind, seconds: hours * 3600, password, limitBytes: Math.round(limit * 1e9) });
+  return html`<${Form} action=${t("sharing.make")} submit=${submit} close=${close}>
     <p>${t(`links.hint_${kind}`)}</p>
     ${kind === "upload" && html`<${Field} label=${t("links.limit")} name="limit" type="number" step="any" min="0.001" max="1000000" defaultValue="5" required />`}
     <${Field} label=${t("sharing.how_long")} name="hours">${(attributes) => html`
       <select ...${attributes} value=${hours} onChange=${(event) => setHours(Number(event.target.value))}>
         ${HOURS.map((each) => html`<option key=${each} value=${each}>${t(`sharing.hours_${each}`)}</option>`)}</select>`}<//>
-    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")} name="link-password" autocomplete="off" autocapitalize="none" spellcheck=${false} />
-    <${ErrorNotice} error=${error} />
-    <div class="actions"><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-      <button class="button primary" disabled=${busy}>${t("sharing.make")}</button></div></form>`;
+    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")} name="link-password" autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`;
 }

@@ -2,6 +2,7 @@
 import { chosenFiles, droppedFiles } from "../../../file-input.js";
 import { Icon } from "../../../parts/icon.js";
 import { withTexts } from "../../../parts/lazy.js";
+import { Spinner } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { t } from "../../../texts.js";
 import { useUploads } from "../../../uploads.js";
@@ -35,11 +36,14 @@ export function UploadButtons({ add }) {
 /** Without `drop`, dropped files are ignored. */
 export function DropZone({ drop, children }) {
   const [over, setOver] = useState(false);
+  const [reading, setReading] = useState(0);
   const dropped = async (event) => {
     event.preventDefault();
     setOver(false);
     if (!drop) return;
+    setReading((count) => count + 1);
     const found = await droppedFiles(event.dataTransfer);
+    setReading((count) => count - 1);
     if (found.length) drop(found);
   };
   const moved = (event) => {
@@ -49,6 +53,7 @@ export function DropZone({ drop, children }) {
   };
   const left = (event) => event.currentTarget.contains(event.relatedTarget) || setOver(false);
   return html`<div class="drop stack ${over ? "over" : ""}" onDragOver=${moved} onDragLeave=${left} onDrop=${dropped}>
+    ${reading > 0 && html`<${Spinner} text=${t("files.reading")} />`}
     ${children}${over && html`<div class="drop-hint"><${Icon} name="up" />${t("files.drop")}</div>`}</div>`;
 }
 
