@@ -82,7 +82,7 @@ def set_up(page, box):
     see(page, "What will you store first?")
     page.get_by_role("radio", name=re.compile("^Files")).check()
     type_into(page, "Bucket name", "family")
-    page.evaluate("scrollTo(0, 0)")
+    page.locator("form.card").evaluate("form => form.scrollIntoView()")
     shoot(page, "wizard")
     press(page, "Create bucket")
     press(page, "Open your files")

@@ -1,10 +1,10 @@
 // Setup wizard: offers the locations of the cluster that this node joins.
 import { request } from "./api.js";
+import { element } from "./photos/dom.js";
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
 const zone = document.getElementById("zone");
-const element = (name, properties) => Object.assign(document.createElement(name), properties);
 
 /** The node reuses the spelling of these places. */
 async function offerPlaces(joinString) {
