@@ -53,7 +53,8 @@ async def test_a_folder_shows_only_what_it_may_deliver(w, monkeypatch):
         assert (await w.visit(link, f"?file={path}")).status == 404
     for version in (aiohttp.HttpVersion10, aiohttp.HttpVersion11):
         archive = zipfile.ZipFile(io.BytesIO((await w.visit(link, "?zip", version=version)).body))
-        assert archive.namelist() == ["in/", "in/<a>&", "in/b/1", "in/b/2", "in/z"]
+        renamed = "in/_a_&~3df29fc8699f4ad6"  # so that Windows accepts it
+        assert archive.namelist() == ["in/", renamed, "in/b/1", "in/b/2", "in/z"]
         assert archive.read("in/z") == CONTENT
     assert (await w.send(link, 1)).status == 405
 
