@@ -23,7 +23,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
 from garage_lite.core.errors import NoSuchAccount, NoSuchBucket
@@ -54,8 +54,11 @@ class Fate(StrEnum):
     STAYS = "stays"
     BOTH = "both"
     """Only an outcome: files are under both names, and so is the grant."""
-    LOWERED = "lowered"
-    """Only an outcome: the grant has followed, with a lower level."""
+
+
+LOWERED: Final = "lowered"
+"""The outcome of a grant that has followed with a lower level. It is no Fate, because a job's
+record stores one of those, and version 0.3.0 must be able to read it."""
 
 
 class Doubt(StrEnum):
@@ -306,7 +309,7 @@ class Following:
             if self._pairs(account, own) != account.settings.get(self._setting):
                 await self._change(account, partial(begun, own))
 
-    async def settle(self, fates: Mapping[str, str], *, is_complete: bool) -> dict[Follower, Fate]:
+    async def settle(self, fates: Mapping[str, str], *, is_complete: bool) -> dict[Follower, str]:
         """Bring each grant and link to where its files are, and return what became of them.
         `is_complete` says that the move has tried every file."""
         outcomes: dict[Follower, Fate] = {}
@@ -321,8 +324,8 @@ class Following:
             fate = Fate(fates.get(each.name, fates[""]))
             if each.name not in fates and (each in unsupported or not is_rename):
                 fate = Fate.STAYS
-            if fate is Fate.FOLLOWS and each in limits:
-                fate = Fate.LOWERED if limits[each] else Fate.STAYS
+            if fate is Fate.FOLLOWS and each in limits and not limits[each]:
+                fate = Fate.STAYS
             left, arrived = await is_left(each.old.encode()), await has_arrived(each.new.encode())
             outcomes[each] = _outcome(each, fate, left, arrived, is_complete=is_complete)
         await self._settle_links(outcomes)
@@ -342,7 +345,10 @@ class Following:
             own = [each for each in changing if each.holder.id == account.id]
             if own or self._pairs(account, []) != account.settings.get(self._setting):
                 await self._change(account, partial(settled, own))
-        return outcomes
+        return {
+            each: LOWERED if outcome is Fate.FOLLOWS and each in limits else outcome
+            for each, outcome in outcomes.items()
+        }
 
     async def _settle_links(self, outcomes: Mapping[Follower, Fate]) -> None:
         links, now_ms = self._sharing.links, self._sharing.clock.now_ms()
@@ -409,7 +415,7 @@ def _outcome(each: Follower, fate: Fate, left: bool, arrived: bool, *, is_comple
     """`left` and `arrived` say whether files are under its old and its new name."""
     if not left and (arrived or (is_complete and each.old.endswith("/"))):
         return fate
-    if fate in (Fate.FOLLOWS, Fate.LOWERED) and arrived and isinstance(each.holder, Account):
+    if fate is Fate.FOLLOWS and arrived and isinstance(each.holder, Account):
         return Fate.BOTH
     is_folder_link = isinstance(each.holder, ShareLink) and each.old.endswith("/")
     return fate if is_folder_link and arrived and is_complete else Fate.STAYS

@@ -28,7 +28,7 @@ from aiohttp import web
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, devices_at, party_of
-from garage_lite.core.store.files.following import Fate, Plan
+from garage_lite.core.store.files.following import LOWERED, Fate, Plan
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
@@ -302,7 +302,7 @@ def access_json(ctx: RequestContext, record: Record) -> list[dict[str, Any]]:
     """Return the grants and links that did not follow, each with its fate."""
     return [
         shown | {"fate": fate}
-        for fate in Fate
+        for fate in (*Fate, LOWERED)
         for shown in _parties(ctx, [Party(*rest) for own, *rest in record.access if own == fate])
     ]
 
