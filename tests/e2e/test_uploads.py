@@ -318,6 +318,25 @@ def test_the_report_outlasts_the_login(f, node):
     assert len(f.listed()) == 8
 
 
+def test_a_drop_says_that_it_is_being_read(f):
+    f.page.evaluate("""() => {
+      const { webkitGetAsEntry } = DataTransferItem.prototype;
+      DataTransferItem.prototype.webkitGetAsEntry = function () {
+        const entry = webkitGetAsEntry.call(this);
+        const file = entry.file.bind(entry);
+        entry.file = (...ends) => (window.release = () => file(...ends));
+        return entry;
+      };
+    }""")
+    f.drop(f.make("slow.txt"))
+    notice = f.page.get_by_text("Reading what you have dropped")
+    expect(notice).to_be_visible()
+    f.wait(lambda: f.page.evaluate("'release' in window"))
+    f.page.evaluate("window.release()")
+    assert f.report() == (1, 0, [])
+    expect(notice).to_have_count(0)
+
+
 def test_a_dropped_name_that_is_not_utf_8_is_reported(f):
     f.make("Old/kept.txt")
     f.make(os.fsdecode(b"Old/caf\xe9.txt"))
