@@ -13,6 +13,8 @@ from garage_lite.core.limits import METADATA_BYTES_MAX
 
 _USER_METADATA: Final = "x-amz-meta-"
 FILE_DATE_HEADER: Final = f"{_USER_METADATA}mtime"
+FILE_DATE: Final = "date"
+"""The attribute that overrides that header. Windows sets a file's date after its content."""
 _SECONDS: Final = re.compile(r"([0-9]{1,10})(?:\.([0-9]+))?")
 """Seconds since 1970. A longer number is in some other unit."""
 
@@ -30,9 +32,21 @@ def file_date_ms(headers: Iterable[Sequence[str]], default_ms: int, *, signed: b
     return default_ms
 
 
+def date_text(date_ms: int) -> str:
+    seconds, rest = divmod(abs(date_ms), 1000)
+    return f"{'-' * (date_ms < 0)}{seconds}.{rest:03}"
+
+
+def redated(headers: Headers, value: str | None) -> Headers:
+    """Apply the attribute FILE_DATE, if a version has it."""
+    if value is None:
+        return headers
+    return (*[each for each in headers if each[0] != FILE_DATE_HEADER], (FILE_DATE_HEADER, value))
+
+
 def with_file_date(headers: Headers, date_ms: int) -> Headers:
     """Add a date, unless the headers have one or have no room for it."""
-    value = f"{date_ms // 1000}.{date_ms % 1000:03}"
+    value = date_text(date_ms)
     if FILE_DATE_HEADER in dict(headers) or not _SECONDS.fullmatch(value):
         return headers
     dated = (*headers, (FILE_DATE_HEADER, value))

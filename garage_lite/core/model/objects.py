@@ -32,6 +32,7 @@ import msgpack
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.ids import DataId, VersionId
+from garage_lite.core.model.file_dates import FILE_DATE, Headers, redated
 from garage_lite.core.model.object_lock.retention import ignores_removal
 from garage_lite.core.model.rowkeys import VersionTimestamp
 
@@ -236,6 +237,13 @@ class ObjectVersion(NamedTuple):
     def version_id(self) -> str:
         """The version id that clients see: "null", or the timestamp, which locates the row."""
         return NULL_VERSION_ID if self.null else self.timestamp.text
+
+    @property
+    def headers(self) -> Headers:
+        """The headers that clients and copies get: the stored ones, with the file's latest date."""
+        if not self.attributes.entries:
+            return self.meta.headers
+        return redated(self.meta.headers, self.attributes.get(FILE_DATE))
 
     @property
     def part_lists_name(self) -> bytes:

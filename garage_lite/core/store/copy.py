@@ -466,7 +466,7 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
     if request.headers is not None:
         return request.headers
     return (
-        *[pair for pair in source.meta.headers if pair[0] not in NOT_COPIED],
+        *[pair for pair in source.headers if pair[0] not in NOT_COPIED],
         *request.extra_headers,
     )
 

@@ -156,7 +156,7 @@ def is_equivalent(bucket: Bucket, current: ObjectVersion, then: ObjectVersion) -
         same_content
         and acl_of(bucket, current) in acls
         and (current.meta.encryption is not None or then.meta.encryption is None)
-        and sorted(current.meta.headers) == sorted(then.meta.headers)
+        and sorted(current.headers) == sorted(then.headers)
         and from_attributes(current.attributes) == from_attributes(then.attributes)
     )
 

@@ -178,7 +178,7 @@ def indexed(base: bytes, name: bytes, rows: Iterable[Row]) -> Indexed:
         cause, time_ms = cause_of(marker.attributes, marker.mtime_ms)
         row = base + DELETED + name, DELETED_VALUE.pack(CAUSES.index(cause), time_ms, head.size)
         return Indexed((0, 0, 0, versions, size, markers, is_file, head.size), row, head)
-    rank = NEWEST_FIRST.of_file(name[cut:], 0, file_date_ms(head.meta.headers, head.mtime_ms))
+    rank = NEWEST_FIRST.of_file(name[cut:], 0, file_date_ms(head.headers, head.mtime_ms))
     key = b"".join((base, ENTRY, name[:cut], FOLDER_END, rank, name[cut:]))
     row = key, _ENTRY_VALUE.pack(_LARGEST - head.size, len(name) - cut)
     usage = 1, not is_file, head.size, versions - 1, size - head.size, markers, 0, 0

@@ -86,12 +86,12 @@ def object_record(entry: Entry) -> Record:
         return record
     headers: dict[str, str] = {}
     metadata: dict[str, str] = {}
-    for name, value in version.meta.headers:
+    for name, value in version.headers:
         group = metadata if name.startswith(_USER_METADATA) else headers
         short = name.removeprefix(_USER_METADATA)
         group[short] = f"{group[short]},{value}" if short in group else value
     # A file system would clamp an unusual date, and the file would then look changed.
-    own_ms = file_date_ms(version.meta.headers, version.mtime_ms)
+    own_ms = file_date_ms(version.headers, version.mtime_ms)
     record[FILE_TIME] = own_ms if _FAT_START_MS <= own_ms < version.mtime_ms else version.mtime_ms
     encryption = version.meta.encryption
     retention, legal_hold = lock_of(version.attributes)

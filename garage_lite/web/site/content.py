@@ -86,7 +86,7 @@ async def serve_page(source: PageSource, request: PageRequest) -> HttpResponse |
             with_range = with_range and (request.header("if-range") or "").startswith('"')
     headers += validator_headers(version)
     headers += [
-        (NAMES.get(name, name), value) for name, value in page.meta.headers if name not in _NOT_SENT
+        (NAMES.get(name, name), value) for name, value in page.headers if name not in _NOT_SENT
     ]
     delivery = delivery_of(request.header, version, with_range=with_range)
     reply = delivery.response(headers)

@@ -21,7 +21,7 @@ import msgpack
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import StorageFailed
-from garage_lite.core.model.file_dates import file_date_ms
+from garage_lite.core.model.file_dates import FILE_DATE, file_date_ms, redated
 from garage_lite.core.model.objects import (
     STANDARD,
     TAG,
@@ -114,9 +114,11 @@ class VersionPage:
 def _as_file(entry: ListEntry, key: bytes, extra: bytes, attributes: list[Any]) -> ListEntry:
     """Add what a listing for people shows. `attributes` are the fields after `extra`."""
     name, size, etag, parts, mtime_ms, label, _, _ = entry
-    if extra:
-        mtime_ms = file_date_ms(msgpack.unpackb(extra)[0], mtime_ms)
-    thumbnail = thumbnail_of(LwwMap.unpack(attributes[0])) if attributes else None
+    headers, thumbnail = msgpack.unpackb(extra)[0] if extra else (), None
+    if attributes:
+        found: LwwMap[Any] = LwwMap.unpack(attributes[0])
+        headers, thumbnail = redated(headers, found.get(FILE_DATE)), thumbnail_of(found)
+    mtime_ms = file_date_ms(headers, mtime_ms)
     return ListEntry(name, size, etag, parts, mtime_ms, label, timestamp_of(key).id, thumbnail)
 
 

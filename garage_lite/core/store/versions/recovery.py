@@ -38,7 +38,7 @@ async def copy_to_current(
         CopySource(bucket.id, key, source.version_id, authorize=None),
         bucket,
         key,
-        headers=source.meta.headers,
+        headers=source.headers,
         acl=restored_acl(bucket, source),
         sse_s3=source.meta.encryption is not None,
         any_size=True,

@@ -373,7 +373,7 @@ class FileRestoreJob(BucketJob):
             services.catalog.bucket_by_id(self.bucket),
             key,
             _BackupBody(saved, chunks, partial(self._note_read, key)),
-            saved.meta.headers,
+            saved.headers,
             guard=WriteCondition(if_version=current) if current else WriteCondition("*"),
             attributes=tags.initial_attributes(tags.from_attributes(saved.attributes)),
             sse_s3=saved.meta.encryption is not None,

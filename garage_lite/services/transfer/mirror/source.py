@@ -118,7 +118,7 @@ class LocalSource:
         self, entry: Entry, span: tuple[int, int] | None = None
     ) -> AsyncIterator[Content]:
         version = await self._version(entry)
-        headers = {"content-type": DEFAULT_CONTENT_TYPE, **dict(version.meta.headers)}
+        headers = {"content-type": DEFAULT_CONTENT_TYPE, **dict(version.headers)}
         async with aclosing(self._chunks(entry, version, span or (0, entry.size))) as chunks:
             yield Content(headers, lambda: anext(chunks, b""))
 

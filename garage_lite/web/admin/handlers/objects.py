@@ -83,7 +83,7 @@ def _version_json(version: ObjectVersion, blocks: list[InspectObjectBlock]) -> I
         "size": None if marker else version.size,
         "etag": None if marker else version.etag_text,
     }
-    return _with_lists(shown, version.meta.headers, blocks)
+    return _with_lists(shown, version.headers, blocks)
 
 
 def _upload_json(upload_id: VersionId, upload: Upload) -> InspectObjectVersion:

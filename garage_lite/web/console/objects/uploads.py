@@ -120,7 +120,7 @@ async def _target(files: Files, names: FolderNames, at: Found, name: str) -> dic
     shown: dict[str, object] = {"key": key.decode(), "token": version and token_of(version)}
     if version and may_list:
         shown["size"] = version.size
-        shown["modified"] = file_date_ms(version.meta.headers, version.mtime_ms)
+        shown["modified"] = file_date_ms(version.headers, version.mtime_ms)
     return shown
 
 

@@ -85,7 +85,7 @@ async def zipped(
                 lines.append(f"{shown}: {error.message}\n")
             continue
         async with aclosing(content):
-            date_ms = file_date_ms(version.meta.headers, version.mtime_ms, signed=True)
+            date_ms = file_date_ms(version.headers, version.mtime_ms, signed=True)
             name = names.name_of(selection.title.encode() + b"/" + path, version.size)
             yield archive.begin(name, version.size, date_ms)
             async for chunk in content:

@@ -80,7 +80,7 @@ def file_headers(version: ObjectVersion) -> list[tuple[str, str]]:
     """Return the headers that a download needs where the stored ones are not trusted."""
     kept = [
         (NAMES.get(name, name), value)
-        for name, value in version.meta.headers
+        for name, value in version.headers
         if name in _KEPT and value.isascii() and value.isprintable()
     ]
     return validator_headers(version) + kept

@@ -268,7 +268,7 @@ def object_headers(version: ObjectVersion, *, checksum: bool) -> list[tuple[str,
     checksum."""
     headers = validator_headers(version)
     content_type = DEFAULT_CONTENT_TYPE
-    for name, value in version.meta.headers:
+    for name, value in version.headers:
         if name == "content-type":
             content_type = value
         else:
