@@ -174,6 +174,13 @@ class Identity:
             found = {inner for outer, inner in pairs if inner.startswith(outer)}
         return sorted(found)
 
+    def folders_from_bucket(self, bucket: Bucket) -> set[str]:
+        """Return the folders that the bucket's own permissions and policy give to a key."""
+        if self.account is not None:
+            return set()
+        named = [s for s in self._of_bucket(bucket) if self.id in s.key_ids and not s.everyone]
+        return _folders(named) | ({""} if bucket.keys.get(self.id) else set())
+
     def permissions(self, bucket: Bucket) -> Permission:
         """Return the permissions for K2V, which policies cannot describe."""
         if self.account is None:

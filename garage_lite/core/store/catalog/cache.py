@@ -218,6 +218,10 @@ class CatalogCache:
         key = self._keys.get(access_key_id)
         return None if key is None or key.deleted else key
 
+    def account_of_key(self, access_key_id: str) -> str:
+        """Return the id of a key's account, also after the key's deletion. It is "" without one."""
+        return key.account if (key := self._keys.get(access_key_id)) else ""
+
     def has_had_key(self, access_key_id: str) -> bool:
         """Return whether the key exists, or its deletion is still on record."""
         return access_key_id in self._keys

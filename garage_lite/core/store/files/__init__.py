@@ -11,6 +11,7 @@ authorizes each operation itself, with the same table of implied actions as S3.
     transfer      copy and move one file
     history       versions, deleted files and restoring them
     thumbnails    store and read the thumbnail of a file
+    tree          keys as the files and folders of a drive
     search        sorting and searching a whole folder in bounded memory
     bin           the rows of the bin, in bounded memory
     folder_names  the existing folder that a typed name means

@@ -57,6 +57,9 @@ class StoppedRenames:
         self.outdated: list[str] = []
         """The notes of folders that have been found to hold other files."""
 
+    def has(self, note: str) -> bool:
+        return note in self._notes
+
     async def continues(self, old: bytes, new: bytes, link: str = "") -> bool:
         """Return whether `new` holds nothing but the other part of the folder `old`."""
         for is_back, names in ((False, (old, new)), (True, (new, old))):

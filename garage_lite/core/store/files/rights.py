@@ -258,10 +258,12 @@ class Rights:
         return self.principal.kind is Kind.LINK
 
     def folders(self) -> list[str]:
-        """Return the folders that were given to an account. "" is the whole bucket."""
+        """Return the folders that were given to an account or a key. "" is the whole bucket."""
         if self.is_administrator:
             return [""]
-        return [] if (member := self._member) is None else member.folders(self.bucket)
+        if (member := self._member) is None:
+            return []
+        return sorted({*member.folders(self.bucket), *member.folders_from_bucket(self.bucket)})
 
     def folders_toward_own(self, prefix: bytes) -> list[bytes]:
         """For a prefix that an account may not list, return the subfolders that lead to its own.
@@ -275,9 +277,10 @@ class Rights:
 
     @property
     def sees_bucket(self) -> bool:
-        """Whether something in the bucket was given to an account."""
-        member = self._member
-        return self.is_administrator or (member is not None and member.sees(self.bucket))
+        """Whether something in the bucket was given to an account or a key."""
+        if (member := self._member) is None:
+            return self.is_administrator
+        return member.sees(self.bucket) or bool(member.folders_from_bucket(self.bucket))
 
     @property
     def has_own_denial(self) -> bool:
@@ -294,7 +297,7 @@ class Rights:
 
     @property
     def _member(self) -> Identity | None:
-        if self.principal.kind is not Kind.ACCOUNT or self.is_administrator:
+        if self.principal.kind not in (Kind.ACCOUNT, Kind.KEY) or self.is_administrator:
             return None
         return self.catalog.identity(self.principal.id)
 

@@ -180,6 +180,18 @@ class Transfers(Scope):
                 if not renamed.is_complete:
                     raise NotTransferred(Reason.KEPT)
                 return renamed.version.size if renamed.version.has_data else None
+        return await self.move_current(key, target, new_key, replace, deleted, copied)
+
+    async def move_current(
+        self,
+        key: bytes,
+        target: Scope,
+        new_key: bytes,
+        replace: bool,
+        deleted: bool = False,
+        copied: ObjectVersion | None = None,
+    ) -> int | None:
+        """Like `move`, but always by a copy and a deletion. The history keeps the old name."""
         version = await self._movable(key, target, new_key, replace, deleted)
         if version is None:
             return None
@@ -190,7 +202,9 @@ class Transfers(Scope):
             await self._copy(key, version, target, new_key, acl=acl, replace=replace)
         unchanged = WriteCondition(if_version=version)
         try:
-            await self.store.objects.delete(self.bucket, key, condition=unchanged, is_move=True)
+            await self.store.objects.delete(
+                self.bucket, key, condition=unchanged, writer=self.writer, is_move=True
+            )
         except PreconditionFailed as error:
             raise NotTransferred(Reason.KEPT) from error
         return version.size
@@ -321,11 +335,12 @@ class Transfers(Scope):
             CopySource(self.bucket.id, key, authorize=require_unchanged),
             target.bucket,
             new_key,
-            headers=with_file_date(version.meta.headers, version.mtime_ms),
+            headers=with_file_date(version.headers, version.mtime_ms),
             guard=None if replace and not is_marker else WriteCondition(if_none_match=ANY),
             acl=acl,
             sse_s3=is_encrypted,
             any_size=True,
+            writer=target.writer,
             with_thumbnail=True,
         )
         rewrites = is_encrypted or encrypts_by_default(target.bucket)

@@ -8,8 +8,9 @@ from typing import Final
 from garage_lite.core.errors import CallerError, PreconditionFailed
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.access.actions import PUT_OBJECT
+from garage_lite.core.model.access.conditions import IF_MATCH, IF_NONE_MATCH
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.file_dates import Headers
+from garage_lite.core.model.file_dates import FILE_DATE, Headers, date_text
 from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion
 from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.files.folder_names import spellings
@@ -73,23 +74,36 @@ class Writing(Scope):
             return None
         return WriteCondition(if_match=current.etag_text) if current else WriteCondition(ANY)
 
-    async def require_write(self, key: bytes) -> None:
+    async def require_write(self, key: bytes, condition: WriteCondition | None = None) -> None:
         """Raise AccessDenied as `write` would."""
-        await self.authorize(self.rights.facts("PutObject", key))
+        await self.authorize(self.rights.facts("PutObject", key, None, _options(condition)))
 
     async def write(
-        self, key: bytes, body: Body, headers: Headers, replaces: Replaces = None, token: str = ""
+        self,
+        key: bytes,
+        body: Body,
+        headers: Headers,
+        replaces: Replaces = None,
+        token: str = "",
+        condition: WriteCondition | None = None,
     ) -> ObjectVersion:
-        """Store a file. Raises PreconditionFailed if one is in the way."""
-        await self.require_write(key)
-        guard = await self._guard(key, replaces)
+        """Store a file. Raises PreconditionFailed if one is in the way. A client's own `condition`
+        takes the place of `replaces`."""
+        await self.require_write(key, condition)
+        guard = condition or await self._guard(key, replaces)
         if replaces is not None and not (guard and key.isascii()):
             # No condition covers the name, or its other forms, while the body arrives.
             body = _CheckedBody(body, lambda: self._guard(key, replaces))
-        request = PutRequest(self.bucket, key, body, headers, guard=guard)
+        request = PutRequest(self.bucket, key, body, headers, guard=guard, writer=self.writer)
         if token:
             request = request._replace(attributes=request.attributes.set(_TOKEN, token, 0))
         return await self.store.objects.put(request)
+
+    async def set_date(self, key: bytes, version: ObjectVersion, date_ms: int) -> None:
+        """Change a file's own date. Every node must be able to read a version's attributes."""
+        await self.require_write(key)
+        place = self.bucket.id, key, version.version_id
+        await self.store.objects.set_attribute(*place, FILE_DATE, date_text(date_ms))
 
     async def begin_upload(
         self, key: bytes, initiator: str, headers: Headers, replaces: Replaces = None
@@ -135,11 +149,17 @@ class Writing(Scope):
         await self.authorize(self.rights.facts("AbortMultipartUpload", key))
         await self.store.uploads.abort(self.bucket.id, key, upload)
 
-    async def delete(self, keys: Sequence[bytes]) -> list[DeleteResult | CallerError]:
+    async def require_delete(self, key: bytes, condition: WriteCondition | None = None) -> None:
+        await self.authorize(self.rights.facts("DeleteObject", key, None, _options(condition)))
+
+    async def delete(
+        self, keys: Sequence[bytes], condition: WriteCondition | None = None
+    ) -> list[DeleteResult | CallerError]:
         """Delete the current version of each key, and return each result in order."""
         for key in keys:
-            await self.authorize(self.rights.facts("DeleteObject", key))
-        return await self.store.objects.delete_many(self.bucket, [DeleteKey(key) for key in keys])
+            await self.require_delete(key, condition)
+        wanted = [DeleteKey(key, condition=condition, writer=self.writer) for key in keys]
+        return await self.store.objects.delete_many(self.bucket, wanted)
 
     async def delete_older(
         self, keys: Sequence[bytes], time_ms: int, clock: int, is_later: Callable[[int], bool]
@@ -162,12 +182,18 @@ class Writing(Scope):
                 # With versioning, a write in this very moment can only end up in the bin.
                 is_kept = bucket.versioning.value == Versioning.ENABLED
                 condition = None if is_kept else WriteCondition(if_version=version)
-                wanted.append(DeleteKey(key, condition=condition, job_ms=time_ms))
+                wanted.append(DeleteKey(key, None, condition, writer=self.writer, job_ms=time_ms))
         for each, result in zip(wanted, await objects.delete_many(bucket, wanted), strict=True):
             if isinstance(result, CallerError):
                 is_changed = isinstance(result, PreconditionFailed)
                 outcomes[each.key] = NotTransferred(Reason.CHANGED) if is_changed else result
         return [outcomes.get(key) for key in keys]
+
+
+def _options(condition: WriteCondition | None) -> dict[str, str | None]:
+    if condition is None:
+        return {}
+    return {IF_MATCH: condition.if_match, IF_NONE_MATCH: condition.if_none_match}
 
 
 def _is_written_after(version: ObjectVersion, clock: int, is_later: Callable[[int], bool]) -> bool:

@@ -122,6 +122,16 @@ class Quotas:
         parts = await asyncio.gather(*map(self.usage, buckets))
         return Usage._make(map(sum, zip(Usage(), *parts, strict=True)))
 
+    async def room(self, bucket: Bucket) -> list[int]:
+        """Return the bytes that are left under each size quota that covers the bucket."""
+        found = []
+        for _, buckets, size_max, _ in list(self._limits(bucket)):
+            if size_max is not None:
+                usage = await self.total_usage(buckets)
+                used = usage.version_bytes + usage.part_bytes + usage.overhead_bytes(size_max)
+                found.append(max(size_max - used, 0))
+        return found
+
     async def usage_beside(
         self, buckets: Sequence[BucketId], measure: Measure
     ) -> tuple[Usage, Growth]:

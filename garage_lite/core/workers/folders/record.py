@@ -10,6 +10,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.records import stored
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.following import Fate
+from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.workers.runtime.job import JobState
@@ -125,7 +126,7 @@ class Tally:
             self.problems.append(problem)
 
 
-@stored("state position total done")
+@stored("state position total done", transient="key_account")
 @dataclass(slots=True)
 class Record:
     id: str
@@ -161,6 +162,8 @@ class Record:
     """When the job started or resumed, on the monotonic clock."""
     behind_ms: list[int] = field(default_factory=list)
     """The first and the last time that the clock has shown since it was set back, if it was."""
+    key_account: str = ""
+    """The account of the key that asked, if a key did. It comes from the catalog."""
 
     def note_time(self, now_ms: int, monotonic_us: int) -> None:
         """Notice a clock that has been set back to before the confirmation."""
@@ -182,7 +185,9 @@ class Record:
 
     @property
     def owner(self) -> str:
-        return self.request.principal.id
+        """An account's id. The node's administrator has "", and owns the keys without one."""
+        principal = self.request.principal
+        return self.key_account if principal.kind is PrincipalKind.KEY else principal.id
 
     @property
     def is_active(self) -> bool:

@@ -27,6 +27,7 @@ from garage_lite.core.errors import (
     QuotaExceeded,
     Unavailable,
 )
+from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
 from garage_lite.core.store.files.following import Fate, Following, Plan, end_moves
@@ -99,16 +100,28 @@ class Run:
 
     @property
     def _member(self) -> str:
-        """The id of the job's owner, or the empty text while that is an administrator."""
-        account = self._catalog.account(self.record.owner)
-        return "" if account and account.is_active and account.is_admin else self.record.owner
+        """The id of the job's owner, or the empty text while that is an administrator.
+
+        A key without an account acts for the administrator if it is a device's, or may read and
+        write the whole destination bucket. Any other such key has no right to pass on.
+        """
+        owner, key = self.record.owner, self._catalog.key(self._request.principal.id)
+        if key is not None and not owner:
+            with suppress(NoSuchBucket):
+                rights, both = self.task.target.rights, Permission.READ | Permission.WRITE
+                is_trusted = key.is_device or both in rights.bucket.permissions_of(key.id)
+                if is_trusted and not rights.has_own_denial:
+                    return ""
+        account = self._catalog.account(owner)
+        is_admin = account and account.is_active and account.is_admin
+        return "" if is_admin else owner or self._request.principal.id
 
     def _following(self) -> Following:
         request = self._request
         buckets = request.source, request.target
         return Following(self._services.sharing, *buckets, request.chosen, self._member)
 
-    def _stopped(self, *, is_preview: bool) -> StoppedRenames:
+    def stopped_renames(self, *, is_preview: bool) -> StoppedRenames:
         settings = SharedSettings(self._services.storage.tables, self._catalog)
         listing = self._services.sharing.listing
         return StoppedRenames(settings, listing, self._request.source, is_preview=is_preview)
@@ -140,7 +153,7 @@ class Run:
 
     async def plan(self, stopped: StoppedRenames | None = None) -> Plan:
         """Decide what a move does with grants and links."""
-        stopped = stopped or self._stopped(is_preview=True)
+        stopped = stopped or self.stopped_renames(is_preview=True)
         return await self._following().plan(self._request.access, stopped)
 
     async def left_behind(self, plan: Plan) -> LeftBehind | None:
@@ -191,7 +204,8 @@ class Run:
         record, stop = self.record, Stop.ERROR
         if isinstance(error, AccessDenied):
             account = self._catalog.account(record.owner)
-            stop = Stop.DENIED if account is not None and account.is_active else Stop.ACCOUNT
+            is_active = not record.owner or (account is not None and account.is_active)
+            stop = Stop.DENIED if is_active else Stop.ACCOUNT
         elif isinstance(error, NoSuchBucket | QuotaExceeded):
             stop = Stop.BUCKET if isinstance(error, NoSuchBucket) else Stop.QUOTA
         if record.stop is None:
@@ -213,7 +227,7 @@ class Run:
             record.stop = Stop.OBSTACLES
         await self._step(self.task.check_room)
         if self._request.kind is Kind.MOVE:
-            stopped = self._stopped(is_preview=False)
+            stopped = self.stopped_renames(is_preview=False)
             plan = await self._step(partial(self.plan, stopped))
             await stopped.change(stopped.outdated, {})  # The next preview then asks.
             if plan.undecided:
@@ -408,7 +422,7 @@ class Run:
             split = await following.split(record.unmerged)
         until = self._services.storage.tables.timestamps.next() if split else 0
         notes = dict.fromkeys(split, until)
-        await self._stopped(is_preview=False).change(outdated, notes)
+        await self.stopped_renames(is_preview=False).change(outdated, notes)
 
     async def _hold_place(self) -> None:
         """A job that waits renews nothing, so that it blocks no other node for long."""

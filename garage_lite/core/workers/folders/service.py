@@ -74,6 +74,8 @@ class FolderJobs:
         for name in self._store.damaged:
             log.error("The record of the folder job %s is damaged and is dropped", name)
         await self._store.clean(with_damaged=True)
+        for record in self._store.records.values():
+            record.key_account = self._key_account(record.request)
         for record in self._store.running():
             record.was_interrupted = True
             self._claims.add(record)
@@ -89,8 +91,11 @@ class FolderJobs:
 
     def draft(self, request: Request) -> Run:
         """Return a job that has not started, to be checked and previewed."""
-        storage = self.services.storage
-        return Run(self.services, Record(storage.entropy.token(8).hex(), request, 0, 0))
+        id_, account = self.services.storage.entropy.token(8).hex(), self._key_account(request)
+        return Run(self.services, Record(id_, request, 0, 0, key_account=account))
+
+    def _key_account(self, request: Request) -> str:
+        return self.services.store.catalog.account_of_key(request.principal.id)
 
     def repeated(self, request: Request) -> Record | None:
         """Return the person's active job that does the same, if there is one.
@@ -99,7 +104,7 @@ class FolderJobs:
         """
         for each in (run.record for run in self._runs.values()):
             is_same = each.request._replace(principal=request.principal) == request
-            if is_same and each.owner == request.principal.id and each.stop is None:
+            if is_same and each.request.principal.id == request.principal.id and each.stop is None:
                 return None if request.kind is Kind.DELETE else each
         return None
 
@@ -143,7 +148,8 @@ class FolderJobs:
         places = Places.of(request)
         if any(places.excludes(Places.of(one)) for one in others) or self._claims.is_taken(request):
             return _overlap()
-        own = sum(other.principal.id == request.principal.id for other in others)
+        asker, *askers = (self._key_account(one) or one.principal.id for one in (request, *others))
+        own = askers.count(asker)
         if own >= OWN_JOBS_MAX or len(others) >= (SHARED_JOBS_MAX if own else JOBS_MAX):
             return TooBusy(
                 coded("folder_job.too_many", "Too many jobs are running. Wait until one has ended.")
