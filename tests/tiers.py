@@ -198,6 +198,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/updates/test_console.py",
         "tests/updates/test_sources.py",
         "tests/web/admin/handlers/test_presets_by_meaning.py",
+        "tests/web/console/dav",
         "tests/web/console/handlers/test_pairing.py",
         "tests/web/console/test_logins.py",
         "tests/web/console/test_member_rights.py",

@@ -1,8 +1,8 @@
 """The request log of the ports of the Admin API and the console.
 
-Its lines have the format and the logger of web/http/middleware.py, with `token NAME` or
-`account NAME` in place of the key. The handlers leave what they know on the request, under the keys
-below.
+Its lines have the format and the logger of web/http/middleware.py, with `token NAME`,
+`account NAME` or a drive's `key ID`. The handlers leave what they know on the request, under the
+keys below.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ TOKEN: Final = web.RequestKey("token", str)
 """The name of the token that was tried."""
 ACCOUNT: Final = web.RequestKey("account", str)
 """The name of the account that is logged in, or whose password was tried."""
+KEY: Final = web.RequestKey("key", str)
+"""The id of the access key that a drive has tried."""
 NOTE: Final = web.RequestKey("note", str)
 """The error code, or why the response is incomplete."""
 STREAMED: Final[web.RequestKey[tuple[int, int]]] = web.RequestKey("streamed")
@@ -72,6 +74,8 @@ class RequestLog:
             return
         self._requests += 1
         kind, name = ("account", request[ACCOUNT]) if ACCOUNT in request else ("token", None)
+        if KEY in request:
+            kind, name = "key", request[KEY]
         line = middleware.request_line(
             request.method,
             shown_target(request.raw_path, has_failed=has_failed),

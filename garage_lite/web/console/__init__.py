@@ -8,6 +8,7 @@ auth/       account, sessions, origin checks and the audit log
 state/      shared state, request context and page rendering
 handlers/   login, host control, updates, pairing and other endpoints
 objects/    endpoints of the file browser
+dav/        WebDAV, which makes the node a network drive
 wizard/     pages of the setup wizard
 static/     JavaScript, CSS and HTML that run in the browser
 """

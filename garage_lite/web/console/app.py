@@ -6,6 +6,7 @@
     /v2/..., /metrics       the Admin API, for a logged-in user; an operation's declaration says
                             whether it also requires the password
     /status, /manual/...    public
+    /dav/...                WebDAV, for an access key; it ignores cookies
     all paths of the admin port (web/admin/service.py), for a client with a token
 
 A request to an Admin API path goes directly to that API if it has a token, or if it has neither a
@@ -16,6 +17,7 @@ cross-site page could abuse. All other requests must first pass the Host and Ori
 from __future__ import annotations
 
 import asyncio
+import importlib
 import json
 import logging
 from functools import cache, partial
@@ -53,7 +55,6 @@ from garage_lite.web.console.state.context import (
 )
 from garage_lite.web.console.state.page import error_page, see_other
 from garage_lite.web.console.state.static_files import static_response
-from garage_lite.web.http.origin import UNIX, Environment, joined
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import NOBODY
 from garage_lite.web.i18n import LANGUAGES
@@ -86,6 +87,8 @@ def _load_routes() -> Routes:
 
 async def serve(console: Console, request: web.BaseRequest) -> web.StreamResponse:
     """Handle a request on one of the console's ports."""
+    if is_drive_request(request):
+        return await _serve_drive(console, request)
     if _is_direct_api_request(request):
         if console.node is not None:
             return await console.node.api.serve(request)
@@ -114,6 +117,21 @@ async def serve(console: Console, request: web.BaseRequest) -> web.StreamRespons
         if ctx.offline is not None and ctx.session is not None:
             response.headers[_OFFLINE_HEADER] = json.dumps(ctx.offline)
     return response
+
+
+def is_drive_request(request: web.BaseRequest) -> bool:
+    """Office asks the top of the server whether it speaks WebDAV."""
+    path = request.path
+    return path.startswith("/dav/") or path == "/dav" or (request.method, path) == ("OPTIONS", "/")
+
+
+async def _serve_drive(console: Console, request: web.BaseRequest) -> web.StreamResponse:
+    if console.drive is None:  # It is imported on first use, to save memory.
+        await asyncio.to_thread(importlib.import_module, "garage_lite.web.console.dav.service")
+    from garage_lite.web.console.dav.service import Drive
+
+    console.drive = console.drive or Drive(console).serve
+    return await console.drive(request)
 
 
 async def _manual(request: web.BaseRequest) -> web.Response:
@@ -156,7 +174,7 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
         content_type=request.headers.get("Content-Type", ""),
         marked=MARKER_HEADER in request.headers,
         secure=request.secure,
-        fronted=_is_fronted(ctx),
+        fronted=console.is_fronted(request),
     )
     is_api = path in _ADMIN_PATHS or path.startswith(_ADMIN_PREFIXES)
     route = None
@@ -180,18 +198,6 @@ async def _dispatch(ctx: RequestContext) -> web.StreamResponse:
             raise AdminError("NoSuchEndpoint", "There is nothing at this path.")
         return file
     return await _authorized(ctx, route)
-
-
-def _is_fronted(ctx: RequestContext) -> bool:
-    """Return whether a proxy on this machine, or a trusted one, has ended the browser's TLS.
-
-    A foreign page can't make a browser send the header to another origin without a preflight.
-    """
-    request, node = ctx.request, ctx.console.node
-    if "X-Forwarded-Proto" not in request.headers:
-        return False
-    trusted = ("127.0.0.0/8", "::1", UNIX, *(node.s3.settings.trusted_proxies if node else ()))
-    return Environment(ctx.console.clock, trusted).origin(request, joined(request.headers)).secure
 
 
 async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamResponse:

@@ -26,7 +26,7 @@ from garage_lite.core.home_network import HomeNetwork, Reach, is_shared_address
 from garage_lite.core.wire.address import url_of
 from garage_lite.web.admin.request_log import RequestLog
 from garage_lite.web.admin.service import open_port
-from garage_lite.web.console.app import serve
+from garage_lite.web.console.app import is_drive_request, serve
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.console.state.network import is_from_home, read_network
 from garage_lite.web.http.tls import Certificate
@@ -111,9 +111,9 @@ class ConsoleListeners:
                 if self.has_public_port and not await is_from_home(
                     self._files, request, router=False
                 ):
-                    return await self._refusal("Not found.")
+                    return await self._refusal(request, "Not found.")
             elif self.refuses_internet and await self._is_outside(request.remote, host):
-                return await self._refusal(_NOT_PUBLIC)
+                return await self._refusal(request, _NOT_PUBLIC)
         return await serve(self.console, request)
 
     async def _is_outside(self, client: str | None, own: str) -> bool:
@@ -122,9 +122,12 @@ class ConsoleListeners:
             return False
         return not (await read_network(self._files)).includes(client, own)
 
-    async def _refusal(self, text: str) -> web.Response:
+    async def _refusal(self, request: web.BaseRequest, text: str) -> web.Response:
         urls = await asyncio.to_thread(self.home_urls)
-        return not_found(f"{text} At home, open {' or '.join(urls)}")
+        response = not_found(f"{text} At home, open {' or '.join(urls)}")
+        if is_drive_request(request):
+            response.set_status(403)  # A drive would take 404 for a deleted file.
+        return response
 
     @contextlib.asynccontextmanager
     async def listen(

@@ -66,6 +66,11 @@ async def stored_totals(context: AdminContext) -> Counters:
     return reduce(Counters.plus, found.values(), Counters())
 
 
+async def free_data_bytes(context: AdminContext) -> int:
+    current = context.layout.history.current
+    return _free_space(current, current.data, await nodes_json(context), _DATA).available
+
+
 def _free_space(
     current: LayoutVersion,
     held: Assignment | None,

@@ -40,6 +40,7 @@ from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.state.machine import Machine, OpenedBackup
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
+from garage_lite.web.http.origin import UNIX, Environment, joined
 from garage_lite.web.i18n import request_language, translate
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.server_messages import translate_message
@@ -150,6 +151,8 @@ class Console:
         """Returns the addresses that a refusal suggests. It blocks."""
         self.services = Services()
         """The services that also work while no node runs."""
+        self.drive: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]] | None = None
+        """Serves WebDAV. None until a drive has been used."""
         self._own_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))
         self.account = NodeAccount(files, directory, clock, entropy, self.slow_hash)
 
@@ -157,6 +160,17 @@ class Console:
     def is_new(self) -> bool:
         """Whether this machine has been neither claimed nor paired yet."""
         return self.progress is not None and self.progress.state is WizardState.UNCLAIMED
+
+    def is_fronted(self, request: web.BaseRequest) -> bool:
+        """Return whether a proxy on this machine, or a trusted one, has ended the client's TLS.
+
+        A foreign page can't make a browser send the header to another origin without a preflight.
+        """
+        if "X-Forwarded-Proto" not in request.headers:
+            return False
+        named = self.node.s3.settings.trusted_proxies if self.node else ()
+        environment = Environment(self.clock, ("127.0.0.0/8", "::1", UNIX, *named))
+        return environment.origin(request, joined(request.headers)).secure
 
     def slow_hash(self) -> PasswordHasher:
         """Return the password hasher. The console shares the node's hasher, so that its memory is

@@ -52,6 +52,8 @@ class RequestBody:
     chunk signature, and must be called after the end and before anything becomes visible.
     """
 
+    size_max = PUT_BYTES_MAX
+
     def __init__(
         self,
         stream: Stream,
@@ -206,5 +208,5 @@ class RequestBody:
         self._received += len(data)
         if not data and self.size is not None and self._received != self.size:
             raise IncompleteBody
-        if self._received > PUT_BYTES_MAX:
+        if self._received > self.size_max:
             raise BodyTooLarge

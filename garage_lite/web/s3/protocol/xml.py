@@ -24,6 +24,8 @@ DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _SPECIAL = re.compile('[\x00-\x1f&<>"\x7f\ufffe\uffff]')
 _DECLARES_UNICODE: Final = re.compile(rb"<\?xml[^>]{0,40}encoding=.utf-?(8|16)", re.I).match
 _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
+_QUALIFIED_CHARS_MAX: Final = 256
+"""Each element gets a copy of its namespace, so a long one would multiply a body's size."""
 _UNRESERVED: Final = f"{ascii_letters}{digits}/-_.~".encode()
 
 
@@ -63,7 +65,7 @@ def document(root: str, content: str) -> bytes:
 
 
 class Element:
-    """A parsed element of a request, without its namespace and attributes."""
+    """A parsed element of a request, without its attributes."""
 
     __slots__ = ("children", "name", "text")
 
@@ -87,7 +89,8 @@ class Element:
 class _Builder:
     """The expat callbacks. They build the tree with an explicit stack instead of recursion."""
 
-    def __init__(self) -> None:
+    def __init__(self, namespaces: bool) -> None:
+        self.namespaces = namespaces
         self.root: Element | None = None
         self.stack: list[Element] = []
         self.elements = 0
@@ -97,7 +100,9 @@ class _Builder:
         self.elements += 1
         if self.elements > XML_ELEMENTS_MAX or len(self.stack) >= XML_DEPTH_MAX:
             raise MalformedXml
-        element = Element(name.rpartition(":")[2])
+        if self.namespaces and len(name) > _QUALIFIED_CHARS_MAX:
+            raise MalformedXml
+        element = Element(name if self.namespaces else name.rpartition(":")[2])
         if self.stack:
             self.stack[-1].children.append(element)
         else:
@@ -119,8 +124,10 @@ def _refuse(*declaration: object) -> None:
     raise MalformedXml
 
 
-def parse(body: bytes, *roots: str) -> Element:
+def parse(body: bytes, *roots: str, namespaces: bool = False) -> Element:
     """Parse a request body and return its root element, which must have one of the names `roots`.
+
+    With `namespaces`, a name that has a namespace begins with that and a space.
 
     Raises MalformedXml for another root, invalid XML, a DTD, an entity, or excessive depth or size.
     """
@@ -131,8 +138,8 @@ def parse(body: bytes, *roots: str) -> Element:
         body = body.removeprefix(BOM_UTF8).strip(b"\0 \t\r\n")
         # .NET declares UTF-16 in a document that it then sends as UTF-8.
         encoding = "utf-8" if _DECLARES_UNICODE(body) else None
-    parser = expat.ParserCreate(encoding)
-    builder = _Builder()
+    parser = expat.ParserCreate(encoding, " " if namespaces else None)
+    builder = _Builder(namespaces)
     parser.buffer_text = True
     parser.StartElementHandler = builder.start
     parser.EndElementHandler = builder.end
