@@ -1,5 +1,6 @@
 """Tests connecting a device, shutting out a lost one, and the warning about its folder."""
 
+import re
 import subprocess
 from contextlib import closing
 from types import SimpleNamespace
@@ -7,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from botocore.exceptions import ClientError
 
+from garage_lite.core.limits import ACCOUNT_KEYS_MAX
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
 from tests.requirements import require_programs
@@ -216,3 +218,102 @@ def test_a_preview_names_the_devices_whose_folders_would_go(home, node):
     assert named("copy", keys=["Kids/"]) == []
     finn.ask("POST", "/api/devices/lost", {"accessKeyId": key["accessKeyId"]})
     assert named("move", keys=["Kids/"]) == []
+
+
+def connect_drive(visitor, name="Laptop", **fields):
+    """Return the new key, with its address."""
+    key = visitor.ask("POST", "/api/drives", {"name": name, **fields})
+    return key | visitor.ask("GET", "/api/drives/address", key=key["accessKeyId"])
+
+
+@pytest.mark.parametrize(
+    ("name", "middle"),
+    [("Élodie’s MacBook", "elodie-macbook"), ("Admin's PC", "pc"), ("Ноутбук", "drive")],
+)
+def test_a_drives_login_can_be_typed_and_no_folder_is_made(home, node, name, middle):
+    before = home.admin.ask("GET", home.files)
+    key = connect_drive(home.admin, name, accessKeyId="chosen", secretAccessKey="chosen-secret")
+    assert re.fullmatch(f"admin-{middle}-[a-z2-9]{{2}}", key["accessKeyId"])
+    assert re.fullmatch("[a-hjkmnp-z2-9]{20}", key["secretAccessKey"])
+    assert (key["url"], key["reach"]) == (f"http://127.0.0.1:{node.admin_port}/dav/family/", "home")
+    assert (key["withoutBin"], home.admin.ask("GET", home.files)) == ([], before)
+    entry = home.admin.ask("GET", "/api/audit")[0]
+    assert entry["details"]["folder"] == "family/" and key["secretAccessKey"] not in str(entry)
+
+
+def test_a_members_drive_opens_all_their_folders_and_destroys_nothing(home, node):
+    gus, _ = with_space(node, "gus")
+    key = connect_drive(gus)
+    assert key["url"].endswith("/dav/") and key["accessKeyId"].startswith("gus-laptop-")
+    for bucket, folder, access in ((home.family, "Documents/", "read"), (home.plain, "", "owner")):
+        grant = {"bucketId": bucket, "folder": folder, "access": access}
+        node.asked("AllowBucketAccount", {"name": "gus", **grant})
+    places = {"*/": False, "gus-private/": True, "family/Documents/": True, "plain/": False}
+    assert gus.ask("GET", "/api/drives") == [list(each) for each in places.items()]
+    assert gus.ask("GET", "/api/drives/address", key=key["accessKeyId"])["withoutBin"] == ["plain"]
+    with closing(boto_for(node, key)) as s3:
+        own, copy = ({"Bucket": "gus-private", "Key": name} for name in "ab")
+        version = s3.put_object(**own, Tagging="a=b")["VersionId"]
+        s3.copy_object(**copy, CopySource=own | {"VersionId": version})
+        assert s3.get_object_tagging(**copy)["TagSet"] == [{"Key": "a", "Value": "b"}]
+        s3.delete_object(**own)
+        assert s3.list_objects_v2(Bucket="gus-private")["KeyCount"] == 1
+        assert s3.head_object(Bucket="family", Key="Documents/payslip")["ContentLength"] == 1
+        assert refused(s3.put_object, Bucket="family", Key="Documents/payslip")
+        assert refused(s3.list_objects_v2, Bucket="family")
+        assert refused(s3.delete_object, Bucket="plain", Key="a", VersionId=version)
+        assert refused(s3.delete_bucket_lifecycle, Bucket="plain")
+        assert refused(s3.delete_bucket, Bucket="plain")
+        gus.ask("POST", "/api/devices/lost", {"accessKeyId": key["accessKeyId"]})
+        assert refused(s3.get_object, **copy)
+
+
+def test_a_drive_opens_only_a_place_of_its_owner(home, node):
+    hal, boss = new_member(node, "hal"), new_member(node, "boss", administrator=True)
+    assert hal.call("POST", "/api/drives", {"name": "PC"}).status == 400
+    grant = {"bucketId": home.family, "folder": "Été #1/", "access": "write"}
+    node.asked("AllowBucketAccount", {"name": "hal", **grant})
+    key = connect_drive(home.admin, account="hal", place="family/Été #1/")
+    assert key["account"] == "hal" and key["url"].endswith("/dav/family/%C3%89t%C3%A9%20%231/")
+    for visitor, place in ((hal, "family/"), (hal, ["x"]), (home.admin, "*/")):
+        assert visitor.call("POST", "/api/drives", {"name": "PC", "place": place}).status == 400
+    assert hal.call("POST", "/api/drives", {"name": "PC", "account": "boss"}).status == 403
+    assert hal.call("GET", "/api/drives", account="boss").status == 403
+    assert place_of(other := connect_drive(boss)) == "family/"
+    assert hal.call("GET", "/api/drives/address", key=other["accessKeyId"]).status == 403
+    node.asked("UpdateAccount", {"name": "hal", "disabled": True})
+    assert home.admin.ask("GET", "/api/drives/address", key=key["accessKeyId"])["withoutBin"] == []
+
+
+def test_drives_of_one_name_get_different_ids_up_to_the_members_limit(node):
+    """200 of the 961 short endings are all but certain to collide."""
+    ivy, _ = with_space(node, "ivy")
+    made = [ivy.ask("POST", "/api/drives", {"name": "PC"}) for _ in range(ACCOUNT_KEYS_MAX)]
+    assert len({key["accessKeyId"] for key in made}) == ACCOUNT_KEYS_MAX
+    assert "more keys" in ivy.call("POST", "/api/drives", {"name": "PC"}).json["message"]
+
+
+def test_a_drive_has_an_away_address_only_if_the_console_has_one(tmp_path):
+    box = ConsoleNode(tmp_path)
+    with box.running():
+        box.claim()
+        box.asked("CreateBucket", {"globalAlias": "family"})
+        box.asked("SetPublicEndpoint", {"url": "https://s3.example.org"})
+        home = connect_drive(logged_in(box))
+        assert (home["reach"], home["others"]) == ("home", [])
+    with box.config.open("a") as config:
+        config.write('\n[console]\npublic_url = "https://box.example.org"\n')
+    with box.running(lay_out=False):
+        key = connect_drive(logged_in(box))
+        assert (key["url"], key["reach"]) == ("https://box.example.org/dav/family/", "anywhere")
+        assert key["others"] == [{"url": home["url"], "reach": "home"}]
+
+
+def test_the_registry_file_is_public_and_sets_only_the_two_limits(node):
+    lines = Visitor(node).call("GET", "/static/explorer-limits.reg").body.split(b"\r\n")
+    assert [line for line in lines if line and not line.startswith(b";")] == [
+        b"Windows Registry Editor Version 5.00",
+        rb"[HKEY_LOCAL_MACHINE\SYSTEM\CurrentControlSet\Services\WebClient\Parameters]",
+        b'"FileSizeLimitInBytes"=dword:ffffffff',
+        b'"FileAttributesLimitInBytes"=dword:%08x' % 50_000_000,
+    ]

@@ -26,6 +26,7 @@ PERSONAL = """
     GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
     GET:/api/search GET:/api/links DELETE:/api/links/{link}
     GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
+    GET:/api/drives POST:/api/drives GET:/api/drives/address
 """
 READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/targets POST:/links"""

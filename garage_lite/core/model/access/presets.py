@@ -160,12 +160,18 @@ def without_permanent_deletion(text: str | None, *, narrows: bool) -> str | None
     return edit_statements(text, lambda found: [*found, *rest, denial | everything])
 
 
-def device_policy(bucket_name: str, folder: str) -> str:
-    """Return the identity policy of a device's key: one folder, without permanent deletion."""
+def device_policy(bucket_name: str, folder: str, *, is_drive: bool = False) -> str:
+    """Return the identity policy of a device's key: one folder, without permanent deletion.
+
+    The folder "" is the whole bucket, and the bucket "*" is every bucket.
+    """
+    dropped = ("Sid", "Principal") if folder else ("Sid", "Principal", "Condition")
     statements = [
-        {name: value for name, value in each.items() if name not in ("Sid", "Principal")}
+        {name: value for name, value in each.items() if name not in dropped}
         for each in statements_of(Grant("", Access.EDIT, folder), bucket_name)
     ]
+    if is_drive:
+        statements[0]["Sid"] = "GarageLiteDrive"  # The key's page in the console looks for this.
     document = {"Version": "2012-10-17", "Id": DEVICE, "Statement": statements}
     return json.dumps(document, ensure_ascii=False, indent=2)
 

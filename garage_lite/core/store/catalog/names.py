@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 from garage_lite.core.errors import InvalidArgument, InvalidName
+from garage_lite.core.model.ordering import folded
 from garage_lite.core.ports import Entropy
 
 _BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", re.ASCII)
@@ -19,6 +20,8 @@ _ADVISED_ID_LENGTH: Final = 8
 _ADVISED_SECRET_LENGTH: Final = 16
 _RESERVED_SUFFIXES: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 _PUNYCODE: Final = "xn--"
+_TYPED: Final = "abcdefghjkmnpqrstuvwxyz23456789"
+"""Letters and digits without i, l, o, 0 and 1, which look alike."""
 
 
 def check_bucket_name(name: str, *, allow_punycode: bool = False, imported: bool = False) -> None:
@@ -87,3 +90,19 @@ def new_key_id(entropy: Entropy) -> str:
 def new_secret(entropy: Entropy) -> str:
     """Generate a secret key in Garage's format: 64 hex digits."""
     return entropy.token(32).hex()
+
+
+def typed_text(entropy: Entropy, length: int) -> str:
+    """Generate characters that are easy to read and to type. Each has almost 5 random bits."""
+    return "".join(_TYPED[int.from_bytes(entropy.token(8)) % len(_TYPED)] for _ in range(length))
+
+
+def key_id_start(owner: str, device: str) -> str:
+    """Return the readable part of a drive's key id: `zoe-laptop` for zoe and "Zoé's laptop"."""
+
+    def words(name: str) -> list[str]:
+        return re.findall(r"[a-z0-9]+", re.sub(r"'s\b", "", folded(name.encode()).decode()))
+
+    person = words(owner)
+    rest = [word for word in words(device) if word not in person] or ["drive"]
+    return "-".join("-".join(part)[:16].rstrip("-") for part in (person, rest) if part)

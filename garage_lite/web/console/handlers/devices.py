@@ -1,8 +1,11 @@
-"""Connects a device with a folder and a key of its own, and shuts a lost one out.
+"""Connects a device or a computer's drive with a key of its own, and shuts a lost one out.
 
 GET  /api/devices          where a device of `account` can have its folder, as [path, has a bin]
 POST /api/devices          {"name", "account", "place", "reuse"}: returns what CreateKey does
 POST /api/devices/lost     {"accessKeyId"}
+GET  /api/drives           what a drive of `account` can open, as [path, deletions can be undone]
+POST /api/drives           {"name", "account", "place"}: returns what CreateKey does
+GET  /api/drives/address   {"url", "reach", "others", "withoutBin"} for the drive's `key`
 
 Without `account`, the device is the user's. The keys of the node's administrator have no account.
 """
@@ -10,42 +13,66 @@ Without `account`, the device is the user's. The keys of the node's administrato
 from __future__ import annotations
 
 import re
-from typing import Final
+from contextlib import suppress
+from typing import Any, Final
+from urllib.parse import quote
 
 from aiohttp import EMPTY_PAYLOAD, web
 
-from garage_lite.core.model.access.actions import PUT_OBJECT
+from garage_lite.core.errors import KeyAlreadyExists
+from garage_lite.core.model.access.actions import DELETE_OBJECT, PUT_OBJECT
+from garage_lite.core.model.access.parser import ARN
 from garage_lite.core.model.access.presets import device_policy
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.store.catalog.names import key_id_start, typed_text
 from garage_lite.core.store.files.effects import devices_at
 from garage_lite.core.store.files.folder_names import checked_text
-from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.tasks import yielding
 from garage_lite.core.text.normalize import composed, plain
-from garage_lite.web.admin.handlers.access_keys import existing_key
+from garage_lite.web.admin.handlers.access_keys import existing_key, key_json, read_policy
+from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
+from garage_lite.web.console.handlers.endpoints import console_endpoints, link_addresses
 from garage_lite.web.console.handlers.logins import end_other_logins
-from garage_lite.web.console.handlers.member_operations import call_as_member
+from garage_lite.web.console.handlers.member_operations import call_as_member, require_key_allowance
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.rights import principal_of, require_own_key
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
 
 _NAME: Final = re.compile(r"(?=.*\w)[^/*?$\x00-\x1f\x7f-\x9f\ud800-\udfff]{1,100}")
+_WILDCARD: Final = re.compile(r"[*?]|\${")
+"""A policy can't name a folder that contains this."""
+_EVERYWHERE: Final = "*/"
+"""The place that stands for all folders of an account, including those that it gets later."""
+_SECRET_CHARS: Final = 20
+_SUFFIX_CHARS: Final = (2, 2, 2, 4, 8)
+"""The length of the random end of a drive's key id, for each attempt."""
 
 
-async def _places(ctx: RequestContext, name: object) -> dict[str, Files]:
-    """Return the folders that a person can write and a policy can name, by path. The private space
-    is the first, and buckets without a bin are the last."""
+def _owner(ctx: RequestContext, name: object) -> str:
+    """Return the id of the account with this name, or else the user's."""
     if name and ctx.is_member:
         raise not_yours()
-    owner = ctx.node.admin.accounts.find(str(name)).id if name else ctx.account_id
+    return ctx.node.admin.accounts.find(str(name)).id if name else ctx.account_id
+
+
+def _device_name(ctx: RequestContext, fields: dict[str, Any]) -> str:
+    if not _NAME.fullmatch(name := composed(plain(str(fields.get("name") or "")))):
+        raise bad_request(ctx.t("devices.invalid_name"))
+    return name
+
+
+async def _folders(ctx: RequestContext, owner: str) -> dict[str, Files]:
+    """Return a person's folders by path. The private space is the first, and buckets without a bin
+    are the last."""
     principal, found = Principal.of_user(owner, principal_of(ctx).client), {}
 
     def rank(bucket: Bucket) -> tuple[int, ...]:
@@ -57,9 +84,18 @@ async def _places(ctx: RequestContext, name: object) -> dict[str, Files]:
         files = Files(ctx.node.s3, principal, bucket)
         alias = bucket_name(ctx.node.admin, bucket.id.hex())
         for folder in files.rights.folders() if bucket.aliases.get(alias) else ():
-            if files.rights.may(PUT_OBJECT, folder.encode()) and not re.search(r"[*?]|\${", folder):
-                found[f"{alias}/{folder}"] = files
+            found[f"{alias}/{folder}"] = files
     return found
+
+
+async def _places(ctx: RequestContext, name: object) -> dict[str, Files]:
+    """Return the folders that a person can write and a policy can name."""
+    return {
+        path: files
+        async for path, files in yielding((await _folders(ctx, _owner(ctx, name))).items(), 20)
+        if files.rights.may(PUT_OBJECT, path.partition("/")[2].encode())
+        if not _WILDCARD.search(path)
+    }
 
 
 async def list_places(ctx: RequestContext) -> web.StreamResponse:
@@ -71,8 +107,7 @@ async def list_places(ctx: RequestContext) -> web.StreamResponse:
 async def connect(ctx: RequestContext) -> web.StreamResponse:
     """The key is made last, and with its account and its policy in one write."""
     admin, fields = ctx.node.admin, await ctx.json()
-    if not _NAME.fullmatch(name := composed(plain(str(fields.get("name") or "")))):
-        raise bad_request(ctx.t("devices.invalid_name"))
+    name = _device_name(ctx, fields)
     await admin.catalog.fetch_latest()
     places = await _places(ctx, owner := fields.get("account"))
     if (path := str(fields.get("place") or next(iter(places), ""))) not in places:
@@ -92,6 +127,70 @@ async def connect(ctx: RequestContext) -> web.StreamResponse:
         return as_json(await call_as_member(ctx, "CreateKey", wanted))
     account = owner or (ctx.account and ctx.account.name)
     return as_json(await call(admin, "CreateKey", wanted | {"account": account}))
+
+
+def _deletes_for_good(files: Files, folder: str) -> bool:
+    has_bin = files.bucket.versioning.value == Versioning.ENABLED
+    return not has_bin and files.rights.may(DELETE_OBJECT, folder.encode())
+
+
+async def _drive_places(ctx: RequestContext, owner: str) -> dict[str, bool]:
+    """Return what a drive can open, and whether its deletions can be undone. The first is the
+    default. That is not everything for an administrator, who can open others' private spaces."""
+    is_safe = {
+        path: not _deletes_for_good(files, path.partition("/")[2])
+        async for path, files in yielding((await _folders(ctx, owner)).items(), 20)
+    }
+    named = {path: value for path, value in is_safe.items() if not _WILDCARD.search(path)}
+    if not (owner and is_safe and (account := ctx.node.admin.catalog.account(owner))):
+        return named
+    everywhere = {_EVERYWHERE: all(is_safe.values())}
+    return named | everywhere if account.is_admin else everywhere | named
+
+
+async def list_drive_places(ctx: RequestContext) -> web.StreamResponse:
+    places = await _drive_places(ctx, _owner(ctx, ctx.request.query.get("account")))
+    return as_json(list(places.items()))
+
+
+async def connect_drive(ctx: RequestContext) -> web.StreamResponse:
+    """Make a key that a person can type, for files that exist already."""
+    admin, fields, entropy = ctx.node.admin, await ctx.json(), ctx.console.entropy
+    name = _device_name(ctx, fields)
+    await admin.catalog.fetch_latest()
+    places = await _drive_places(ctx, owner := _owner(ctx, fields.get("account")))
+    if (path := str(fields.get("place") or next(iter(places), ""))) not in places:
+        raise bad_request(ctx.t("drives.no_place"))
+    ctx.audited["folder"] = path
+    alias, _, folder = path.partition("/")
+    policy = read_policy(admin, text := device_policy(alias, folder, is_drive=True))
+    if ctx.is_member:
+        admin.buckets.admit_setting(len(name + text))
+        require_key_allowance(ctx)
+    start = key_id_start(str(fields.get("account") or ctx.user_name), name)
+    for length in _SUFFIX_CHARS:
+        login = f"{start}-{typed_text(entropy, length)}", typed_text(entropy, _SECRET_CHARS)
+        with suppress(KeyAlreadyExists):
+            key = await admin.keys.import_key(*login, name, account=owner, policy=policy)
+            return as_json(await key_json(admin, key, show_secret=True))
+    raise KeyAlreadyExists
+
+
+async def show_drive_address(ctx: RequestContext) -> web.StreamResponse:
+    """The address of a key for one place leads straight into it."""
+    admin, key_id = ctx.node.admin, ctx.request.query.get("key", "")
+    require_own_key(ctx, key_id)
+    key, paths, without_bin = existing_key(admin, key_id), [], set()
+    principal = Principal(Kind.KEY, principal_of(ctx).client, key.id)
+    async for place in yielding((await key_json(admin, key)).get("identityBuckets", []), 20):
+        paths.append(f"{place['bucketName']}/{place['prefix']}")
+        files = Files(ctx.node.s3, principal, existing_bucket(admin, place["bucketId"]))
+        if not key.expired(admin.clock.now_ms()) and _deletes_for_good(files, place["prefix"]):
+            without_bin.add(place["bucketName"])
+    is_single = len(paths) == 1 and ARN + _EVERYWHERE not in (key.policy.value or "")
+    path = quote(paths[0]) if is_single else ""
+    shown = link_addresses(await console_endpoints(ctx), lambda url: f"{url}/dav/{path}")
+    return as_json(shown | {"withoutBin": sorted(without_bin)})
 
 
 async def lose(ctx: RequestContext) -> web.StreamResponse:
@@ -116,4 +215,7 @@ ROUTES: Final = (
     Route("GET", "/api/devices", list_places, AccessLevel.MEMBER),
     Route("POST", "/api/devices", connect, AccessLevel.MEMBER),
     Route("POST", "/api/devices/lost", lose, AccessLevel.MEMBER),
+    Route("GET", "/api/drives", list_drive_places, AccessLevel.MEMBER),
+    Route("POST", "/api/drives", connect_drive, AccessLevel.MEMBER),
+    Route("GET", "/api/drives/address", show_drive_address, AccessLevel.MEMBER),
 )

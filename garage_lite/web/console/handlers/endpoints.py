@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Callable
 from dataclasses import asdict
@@ -52,6 +53,27 @@ async def s3_endpoints(ctx: RequestContext) -> list[Endpoint]:
     return [(url, reach) for reach, url in found.items()]
 
 
+async def console_endpoints(ctx: RequestContext) -> list[Endpoint]:
+    """Return the URLs of the console's ports, at most one for each reach, with the widest first."""
+    console, request, domain = ctx.console, ctx.request, ctx.node.admin.domain
+    network, found = await read_network(console.files), dict[Reach, str]()
+    public = [domain.console_url() if domain else None, console.origin_check.public_url]
+    hosts = {urlsplit(url).hostname or "": url for url in public if url}
+    for host, url in hosts.items():
+        found.setdefault(network.reach(host), url)
+    if _request_host(ctx) not in hosts:
+        is_secure = request.secure or request.headers.get("X-Forwarded-Proto") == "https"
+        here = f"{'https' if is_secure else 'http'}://{request.host}"
+        found.setdefault(_request_reach(ctx, network), here)
+    for url in await asyncio.to_thread(console.home_urls):
+        # A container's home address may lead nowhere, and a certificate names none of these.
+        reach = network.reach(urlsplit(url).hostname or "")
+        if url.startswith("http:") and (reach is Reach.VPN or console.machine is not None):
+            found.setdefault(reach, url)
+    order = (Reach.ANYWHERE, Reach.VPN, Reach.HOME)
+    return [(found[reach].rstrip("/"), reach) for reach in order if reach in found]
+
+
 def _request_reach(ctx: RequestContext, network: HomeNetwork) -> Reach:
     """Return from where the host in the user's address bar works."""
     request, own = ctx.request, own_address(ctx.request)
@@ -64,7 +86,7 @@ def _request_reach(ctx: RequestContext, network: HomeNetwork) -> Reach:
 
 
 def link_addresses(endpoints: list[Endpoint], link: Callable[[str], str]) -> dict[str, Any]:
-    """Return a link's `url` and `reach`, and those of its `others`. `link` completes an S3 URL."""
+    """Return a link's `url` and `reach`, and those of its `others`. `link` completes a URL."""
     first, *others = ({"url": link(url), "reach": reach} for url, reach in endpoints)
     return {**first, "others": others}
 

@@ -232,10 +232,14 @@ def _key_fields(fields: Any) -> dict[str, Any]:
     return dict(fields)
 
 
-async def _create_key(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
-    admin = ctx.node.admin
-    if len(admin.catalog.keys_of(ctx.account_id, deleted=True)) >= ACCOUNT_KEYS_MAX:
+def require_key_allowance(ctx: RequestContext) -> None:
+    """Raise AdminError if the member may create no further key."""
+    if len(ctx.node.admin.catalog.keys_of(ctx.account_id, deleted=True)) >= ACCOUNT_KEYS_MAX:
         raise bad_request(
             coded("account.too_many_keys", "Only an administrator can create more keys for you.")
         )
-    return await call(admin, name, _key_fields(fields) | {"account": ctx.user_name})
+
+
+async def _create_key(ctx: RequestContext, name: str, fields: dict[str, Any]) -> Any:
+    require_key_allowance(ctx)
+    return await call(ctx.node.admin, name, _key_fields(fields) | {"account": ctx.user_name})

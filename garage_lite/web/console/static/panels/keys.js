@@ -13,6 +13,7 @@ import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { limitPolicy } from "./accounts/identity-policy.js";
 import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
+import { DrivePlace } from "./keys/drive.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
 
@@ -70,16 +71,19 @@ function Connect() {
   const [account, setAccount] = useState("");
   const people = useQuery(() => user.administrator && read("ListAccounts"), []).data || [];
   const others = people.filter(({ name, state }) => name !== user.name && state !== "disabled");
-  const { data = [], error } = useQuery(() => request("/api/devices", { query: { account } }), [account]);
-  const submit = async (body) => go("keys", (await request("/api/devices", { body })).accessKeyId);
+  const [kind, setKind] = useState("devices");
+  const { data = [], error } = useQuery(() => request(`/api/${kind}`, { query: { account } }), [kind, account]);
+  const submit = async (body) => go("keys", (await request(`/api/${kind}`, { body })).accessKeyId);
   const close = () => location.hash.includes("?") && go("keys"); // not if `submit` has opened the key
   return html`<${FormDialog} title=${t("devices.connect")} action=${t("create")} close=${close} submit=${submit}>
+    <${Choice} label=${t("devices.kind")} name="kind" value=${kind} setValue=${setKind}
+      options=${[{ value: "devices", text: t("devices.kind_app") }, { value: "drives", text: t("devices.kind_drive") }]} />
     ${others.length > 0 && html`<${Choice} label=${t("devices.whose")} name="account" value=${account} setValue=${setAccount}
       before=${[{ value: "", text: t("devices.mine") }]} options=${others.map(({ name }) => ({ value: name, text: name }))} />`}
-    <${Field} label=${t("keys.name")} hint=${t("devices.name_hint")} name="name" required autofocus />
-    <${Choice} label=${t("devices.place")} name="place"
+    <${Field} label=${t("keys.name")} hint=${t(kind === "drives" ? "drives.name_hint" : "devices.name_hint")} name="name" required autofocus />
+    ${kind === "drives" ? html`<${DrivePlace} key=${account} places=${data} />` : html`<${Choice} label=${t("devices.place")} name="place"
       options=${data.map(([value, hasBin]) => ({ value, text: sanitizeName(value) + (hasBin ? "" : t("devices.no_bin")) }))} />
-    <label class="check"><input type="checkbox" name="reuse" />${t("devices.reuse")}</label>
+    <label class="check"><input type="checkbox" name="reuse" />${t("devices.reuse")}</label>`}
     <${ErrorNotice} error=${error} /><//>`;
 }
 

@@ -16,6 +16,7 @@ import { placeOf } from "../accounts/levels.js";
 import { IdentityPolicy } from "../accounts/identity-policy.js";
 import { keyBucketName } from "../bucket/name.js";
 import { Applications } from "./applications.js";
+import { Drive, isDrive } from "./drive.js";
 import { expiry } from "./expiry.js";
 import { LastUse } from "./last-use.js";
 
@@ -33,7 +34,7 @@ export function Key({ id }) {
     <${QueryResult} result=${result}>${(key) => html`
       <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div class="row">${expiry(key)}
         <button class="button danger" onClick=${() => setDialog("lost")}>${t("devices.lost")}</button></div></header>
-      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${Details} made=${key} /></section>
+      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${isDrive(key) ? Drive : Details} made=${key} /></section>
       <${LastUse} id=${id} />
       <${Applications} accessKey=${key} />
       <section class="card stack narrow"><h2>${t("key.rights")}</h2>
