@@ -6,6 +6,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     file_dates     the date that a file had before its upload
     file_paths     the path that a key gets in an export or a zip archive
     ordering       the sort orders and the name search of the file browser
+    system_files   the hidden files of Finder and Explorer
     former_names   the names that a renamed version has had
     thumbnail_images  the images that are accepted as thumbnails
     block_lists    block-list pages, part lists, pending data and block references

@@ -32,6 +32,16 @@ def names(answer):
     return list(map(html.unescape, re.findall("<span>([^<]*)</span>", answer.body.decode())))
 
 
+@pytest.mark.parametrize("sorted_max", [1, 100])
+async def test_system_files_take_no_place_on_a_page(w, monkeypatch, sorted_max):
+    monkeypatch.setattr(folder, "PAGE_ENTRIES", 2)
+    monkeypatch.setattr(folder, "SORTED_ENTRIES_MAX", sorted_max)
+    await w.fill(*(f"in/{key}" for key in ("._a", "._b", ".DS_Store", "a", "b", "thumbs.db")))
+    page = await w.visit(await w.link("folder"))
+    assert re.findall(rb'file=([^"&]*)', page.body) == [b"a", b"b"]
+    assert urls(page, 'rel="next" href') == []
+
+
 async def test_only_photos_and_videos_are_displayed(w, monkeypatch):
     monkeypatch.setattr(album, "PAGE_PICTURES", 1)
     keys = ("._a.jpg", 'a"><b>.JPG', "b.mov", "c.png", "d.svg", "e.html", "f/g")

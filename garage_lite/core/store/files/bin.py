@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.ordering import Order, Search
+from garage_lite.core.model.system_files import is_system_file
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.service import Listing
@@ -36,6 +37,12 @@ class BinView:
     search: Search
     within: Deletion | None = None
     """If set, only the files of this deletion are shown."""
+    hides_system: bool = False
+    """If set, system files are not counted, and no whole row consists only of them. They still
+    belong to their folder's row, so that they are restored with it."""
+
+    def hides(self, key: bytes) -> bool:
+        return self.hides_system and is_system_file(key)
 
     def shows(self, key: bytes, deletion: Deletion) -> bool:
         is_within = self.within is None or self.within.includes(deletion)
@@ -120,6 +127,8 @@ class Collector:
         self._view, self._after_rank, self._start = view, after_rank, start
         self._name = b""
         self._open: list[Row] = []
+        self._markers: list[Row] = []
+        """The part of `_open` that stands for empty folders."""
         self.stretch = BinStretch()
 
     @property
@@ -137,9 +146,11 @@ class Collector:
             if not (self._name.endswith(b"/") and key.startswith(self._name)):
                 self.close(key)
                 self._name = view.folder_of(key) or key
-            files = 0 if key.endswith(b"/") else 1
+            files = 0 if key.endswith(b"/") or view.hides(key) else 1
             self._open.append(Row(view.within or deletion, key, files, size))
-        self._open = joined(self._open)
+            if key.endswith(b"/"):
+                self._markers.append(self._open[-1])
+        self._open, self._markers = joined(self._open), joined(self._markers)
         self._keep_first()
 
     def close(self, position: bytes) -> None:
@@ -147,11 +158,16 @@ class Collector:
         name, stretch = self._name, self.stretch
         rows = joined(self._open) if len(self._open) > 1 else self._open
         ranked = [RankedRow(self._rank(row.deletion), name, row) for row in rows]
-        self._open = []
+        markers, self._open, self._markers = self._markers, [], []
         if name.endswith(b"/") and (self._start.startswith(name) or position.startswith(name)):
             stretch.parts += ranked
         else:
-            wanted = [each for each in ranked if each.rank > self._after_rank]
+            wanted = [
+                each
+                for each in ranked
+                if each.rank > self._after_rank
+                if each.row.files or any(each.row.deletion.includes(m.deletion) for m in markers)
+            ]
             stretch.rows += wanted
             stretch.found += len(wanted)
 

@@ -1,13 +1,15 @@
 """Answers queries from this replica's file index (core/table/file_index.py).
 
     [ENTRIES, [prefix, ...], position, folder, sort, descending, words, after rank, after key,
-     limit]
-    [BIN, [prefix, ...], last key, folder, words, deletion | nil, after rank]
+     limit, hides system files]
+    [BIN, [prefix, ...], last key, folder, words, deletion | nil, after rank, hides system files]
     [USAGE, [prefix, ...]]
 
 A query covers the keys below its prefixes, which are sorted and disjoint. The coordinator has
 checked that the reader may list all of them. Replicas that have the same versions give the same
 answer. Each file or folder in an answer has been compared with this replica's object rows.
+
+Older nodes neither send nor read the field for system files.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.objects import ObjectVersion, thumbnail_of
 from garage_lite.core.model.ordering import SORTS, Order, Search
 from garage_lite.core.model.rowkeys import FOLDER_END, INDEXED_NAME_AT, after_prefix, object_prefix
+from garage_lite.core.model.system_files import has_system_file, is_system_file
 from garage_lite.core.store.files.bin import BinView, Collector
 from garage_lite.core.store.files.search import ENTRIES_MAX, View
 from garage_lite.core.store.listing.pages import VersionListMarker
@@ -52,12 +55,14 @@ async def evaluate(replica: Replica, bucket: BucketId, query: list[Any]) -> tupl
             case [0, prefixes, at, folder, sort, down, str(words), rank, key, int(limit), *_] if (
                 sort in SORTS and _is_valid(prefixes, folder, at, rank, key)
             ):
-                view = View(folder, Order(sort, bool(down)), Search(words), (rank, key), limit)
+                order, hides = Order(sort, bool(down)), any(query[10:11])
+                view = View(folder, order, Search(words), (rank, key), limit, hides)
                 answer = await _Entries(reader, view, at).answer(prefixes)
             case [1, prefixes, last, folder, str(words), within, rank, *_] if _is_valid(
                 prefixes, folder, last, rank
             ):
-                shown = BinView(folder, Search(words), within and Deletion.parse(within))
+                deletion = within and Deletion.parse(within)
+                shown = BinView(folder, Search(words), deletion, any(query[7:8]))
                 answer = await _bin(reader, prefixes, last, shown, rank)
             case [2, prefixes, *_] if _is_valid(prefixes, b""):
                 answer = list(await _usage(reader, prefixes))
@@ -136,14 +141,14 @@ class _Entries:
         """The rank and the key of each candidate, and its entry or a folder's row."""
         self._worst = b"\xff"
         """No candidate with a greater rank is among the first."""
-        self._found = 0
+        self._found, self._has_hidden = 0, False
         reader.position = reader.base + position
         if position.startswith(index.FOLDER) and position.endswith(b"\0"):
             view.search.continue_after(position[1 + len(view.folder) :])
 
     async def answer(self, prefixes: list[bytes]) -> list[Any]:
         """Return the entries, how many were found, whether some were left out, and the position
-        of the next stretch."""
+        of the next stretch. True follows if a system file was hidden."""
         has_ended = await self._collect(prefixes)
         self._keep_first()
         entries: list[Any] = []
@@ -157,7 +162,7 @@ class _Entries:
                 entries.append([rank, *fields, version.id, thumbnail and list(thumbnail)])
         found = self._found - len(self._best) + len(entries)
         position = None if has_ended else self._reader.position[len(self._reader.base) :]
-        return [entries, found, self._limit, position]
+        return [entries, found, self._limit, position] + [True] * self._has_hidden
 
     async def _has_file(self, folder: bytes, counted: Row) -> bool:
         reader = self._reader
@@ -184,8 +189,9 @@ class _Entries:
             async for keys, values in reader.chunks(prefix):
                 take(keys, values)
                 self._keep_first()
+                may_end = may_end and not self._has_hidden
                 if may_end and len(keys) == CHUNK_ROWS and self._is_past(keys[-1:], values[-1:]):
-                    # The folder's row says how many files follow.
+                    # The folder's row says how many files follow. It counts older system files too.
                     own = await reader.get(index.FOLDER + view.folder)
                     usage = index.sum_of([own] if own else [])
                     self._found = earlier + usage.objects - usage.folder_markers
@@ -233,6 +239,9 @@ class _Entries:
         folder, (last, _) = self._view.folder, self._view.after
         ranks = index.ranks_of(self._view.order, INDEXED_NAME_AT + len(folder) + 1, keys, values)
         is_file = index.are_files(values)
+        if self._view.hides_system and has_system_file(names := index.names_of(keys, values)):
+            is_file = [bool(name) and not is_system_file(name) for name in names]
+            self._has_hidden = True
         later = sorted([rank for rank in compress(ranks, is_file) if rank > last])
         if len(later) >= self._limit:
             self._worst = min(self._worst, later[self._limit - 1])
@@ -251,7 +260,7 @@ class _Entries:
             row = keys[at], values[at]
             key, size, date_ms = index.entry_of(*row)
             path = key[len(view.folder) :]
-            if view.search.matches_file(path):
+            if view.search.matches_file(path) and not view.hides(key):
                 self._add(view.order.of_file(path, size, date_ms), key, row)
 
 

@@ -30,12 +30,14 @@ async def indexed_stretch(
 ) -> Stretch | None:
     """Return the stretch of a sorted or searched folder that begins at the position `at`."""
     query = [ENTRIES, prefixes, at, view.folder, *view.order, view.search.query, *view.after]
-    query.append(view.limit)
+    query += [view.limit, view.hides_system]
     if listing.index is None or not (
         answers := await listing.index.ask(bucket, query, build=build)
     ):
         return None
     lists = [[_ranked(*entry) for entry in each[0]] for each in answers.each]
+    if any(view.hides(entry.key) for entries in lists for entry in entries):
+        return None  # An older replica hides nothing.
     left_out = [found - len(entries) for entries, found, *_ in answers.each]
     if any(more and not entries for entries, more in zip(lists, left_out, strict=True)):
         return None
@@ -57,7 +59,8 @@ async def indexed_stretch(
     )
     limit = len(entries) if ends else max(len(entries), answers.each[0][2])
     following = min((each[3] for each in answers.each if each[3] is not None), default=None)
-    return Stretch(sorted(entries), len(entries) + beyond, answers.read, following, limit)
+    found, has_hidden = len(entries) + beyond, any(any(each[4:5]) for each in answers.each)
+    return Stretch(sorted(entries), found, answers.read, following, limit, has_hidden=has_hidden)
 
 
 def _ranked(rank: bytes, key: bytes, size: int, date_ms: int, content: bytes, image: Any) -> Ranked:
@@ -82,7 +85,16 @@ async def indexed_bin(
 ) -> BinStretch | None:
     """Return the stretch of the bin that follows the key `last`, if a quorum agrees on it."""
     within = view.within and view.within.text
-    query = [BIN, prefixes, last, view.folder, view.search.query, within, after_rank]
+    query = [
+        BIN,
+        prefixes,
+        last,
+        view.folder,
+        view.search.query,
+        within,
+        after_rank,
+        view.hides_system,
+    ]
     answers = listing.index and await listing.index.ask(bucket, query, build=True)
     if not answers or len(answers.each) > 1:
         return None
@@ -91,6 +103,8 @@ async def indexed_bin(
         [RankedRow(rank, name, Row(Deletion.parse(text), *row)) for rank, name, text, *row in some]
         for some in (rows, parts)
     )
+    if any(view.hides(each.row.path) for each in rows):
+        return None  # An older replica hides nothing.
     following = None if key is None else DeletedPosition(VersionListMarker(key, None))
     return BinStretch(rows, found, parts, unfinished, answers.read, following)
 

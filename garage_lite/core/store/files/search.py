@@ -18,6 +18,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.model.ordering import Order, Search
+from garage_lite.core.model.system_files import is_system_file
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.listing.listable import END, Listable
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
@@ -50,6 +51,10 @@ class View:
     """The rank and key of the last entry that the browser already has."""
     limit: int = ENTRIES_MAX
     """The entries to take from the file index. Each costs a lookup of its object rows."""
+    hides_system: bool = False
+
+    def hides(self, key: bytes) -> bool:
+        return self.hides_system and is_system_file(key)
 
 
 class Stretch(NamedTuple):
@@ -63,6 +68,8 @@ class Stretch(NamedTuple):
     """How many entries the caller may keep when it merges this stretch with others."""
     has_restarted: bool = False
     """Whether the caller must discard the earlier stretches, because the index is gone."""
+    has_hidden: bool = False
+    """Whether a system file was left out."""
 
 
 async def shown_page(
@@ -95,7 +102,7 @@ async def read_stretch(
     """Read the folder from `start` until it ends or a limit is reached."""
     until_us = clock.monotonic_us() + READ_US_MAX
     best: list[Ranked] = []
-    found = read = 0
+    found, read, has_hidden = 0, 0, False
     if not start.inclusive:
         view.search.continue_after(start.key[len(view.folder) :])
     while True:
@@ -105,7 +112,9 @@ async def read_stretch(
             page = await _folder_page(listing, bucket, view.folder, start)
         read += len(page.entries) + len(page.prefixes)
         for count, entry in enumerate(_ranked(view, page), 1):
-            if entry[:2] > view.after:
+            if view.hides(entry.key):
+                has_hidden = True
+            elif entry[:2] > view.after:
                 found += 1
                 best.append(entry)
             if count % _YIELD_ENTRIES == 0:
@@ -113,7 +122,7 @@ async def read_stretch(
                 await asyncio.sleep(0)
         _keep_first(best)
         if page.next is None or read >= READ_KEYS_MAX or clock.monotonic_us() >= until_us:
-            return Stretch(best, found, read, page.next, ENTRIES_MAX)
+            return Stretch(best, found, read, page.next, ENTRIES_MAX, has_hidden=has_hidden)
         start = page.next
 
 
@@ -135,7 +144,7 @@ async def read_first(
 ) -> list[Ranked] | None:
     """Return the first `limit` shown entries of a whole folder, for a caller that cannot merge.
 
-    Return None if the folder has more than `keys_max` entries.
+    System files are left out. Return None if the folder has more than `keys_max` entries.
     """
     best: list[Ranked] = []
     read = 0
@@ -148,7 +157,8 @@ async def read_first(
         for count, entry in enumerate(sorted(_ranked(view, page)), 1):
             if len(best) == limit and entry > best[-1]:
                 break
-            if entry[:2] > view.after and await is_shown(entry.key):
+            is_wanted = entry[:2] > view.after and not is_system_file(entry.key)
+            if is_wanted and await is_shown(entry.key):
                 insort(best, entry)
                 del best[limit:]
             if count % _YIELD_ENTRIES == 0:

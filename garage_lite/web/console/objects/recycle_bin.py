@@ -14,7 +14,12 @@ from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion
 from garage_lite.web.admin.handlers.versioning import empty_some, format_cursor, parse_cursor
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.credentials import require_password
-from garage_lite.web.console.objects.request import folder_from, object_handler, requested_files
+from garage_lite.web.console.objects.request import (
+    folder_from,
+    hides_system,
+    object_handler,
+    requested_files,
+)
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 
 
@@ -36,7 +41,8 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
     """
     files, query = await requested_files(ctx), ctx.request.query
     within = Deletion.parse(query["deletion"]) if query.get("deletion") else None
-    view = BinView(folder_from(query.get("folder", "")), Search(query.get("search", "")), within)
+    search = Search(query.get("search", ""))
+    view = BinView(folder_from(query.get("folder", "")), search, within, hides_system(ctx))
     try:
         after_rank = bytes.fromhex(query.get("afterRank", ""))
     except ValueError as error:

@@ -18,6 +18,7 @@ from garage_lite.core.errors import (
     Unavailable,
 )
 from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
+from garage_lite.core.model.system_files import names_system_file
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
@@ -153,3 +154,9 @@ async def send_all(
     finally:
         request[STREAMED] = response.status, sent
     return response
+
+
+def hides_system(ctx: RequestContext) -> bool:
+    """`hideSystem` leaves out Finder's and Explorer's files, unless `search` names them."""
+    query = ctx.request.query
+    return bool(query.get("hideSystem")) and not names_system_file(query.get("search", ""))

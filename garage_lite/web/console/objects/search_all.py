@@ -11,11 +11,12 @@ from aiohttp import web
 from garage_lite.core.errors import AccessDenied, NoSuchBucket, Unavailable
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.ordering import Search
+from garage_lite.core.model.system_files import is_system_file
 from garage_lite.core.store.files.search import READ_US_MAX
 from garage_lite.core.store.files.service import Files
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import bad_request
-from garage_lite.web.console.objects.request import object_handler
+from garage_lite.web.console.objects.request import hides_system, object_handler
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.rights import principal_of, visible_buckets
 
@@ -63,6 +64,8 @@ async def _search(ctx: RequestContext, bucket: Bucket, words: str) -> dict[str, 
         matches = None  # The bucket's own search reports the error, beside the others' matches.
     if matches is None:
         return {bucket.id.hex(): None}
+    if hides_system(ctx):
+        matches = [each for each in matches if not is_system_file(each.key)]
     entries = [
         {"key": each.key.decode("utf-8", "replace"), "size": each.size}
         for each in matches[:SHOWN_MAX]

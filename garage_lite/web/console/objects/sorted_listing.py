@@ -14,6 +14,7 @@ from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.objects.request import (
     folder_from,
+    hides_system,
     object_handler,
     requested_files,
 )
@@ -47,7 +48,7 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
     except ValueError as error:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
     limit = SCREEN_ENTRIES if query.get("screen") else ENTRIES_MAX
-    view = View(folder, order, Search(query.get("search", "")), after, limit)
+    view = View(folder, order, Search(query.get("search", "")), after, limit, hides_system(ctx))
     stretch = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
     converts = ctx.node.s3.converter() is not None
     return as_json(
@@ -59,6 +60,7 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
             "next": _token(stretch.next),
             "restarted": stretch.has_restarted,
         }
+        | ({"hasHidden": True} if stretch.has_hidden else {})
     )
 
 

@@ -14,7 +14,7 @@ from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.model.thumbnail_images import is_convertible
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
-from garage_lite.web.s3.links.media import SMALL_BYTES, is_system_file, shown_type
+from garage_lite.web.s3.links.media import SMALL_BYTES, shown_type
 from garage_lite.web.s3.links.pages import name_html
 from garage_lite.web.s3.links.visit import Visit
 
@@ -65,7 +65,7 @@ def first_page(visit: Visit, entries: Sequence[Entry]) -> Sequence[Entry]:
 def tiles(visit: Visit, folder: str, entries: Sequence[Entry], style: str = "tiles") -> str:
     """Return the HTML of a grid. `folder` is the path of the entries within the link."""
     texts = {name: translate(visit.pages.language, f"viewer.{name}") for name in _TEXTS.split()}
-    items = (_tile(visit, folder + e.name, e) for e in entries if not is_system_file(e.name))
+    items = (_tile(visit, folder + e.name, e) for e in entries)
     described = escape(json.dumps(texts, ensure_ascii=False))
     return f'<ul class="{style}" data-texts="{described}">\n{"".join(items)}</ul>'
 

@@ -17,6 +17,7 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchKey
 from garage_lite.core.limits import LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX, STORED_KEY_BYTES_MAX
+from garage_lite.core.model.system_files import is_system_file
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
@@ -83,6 +84,7 @@ async def _entries(visit: Visit, folder: bytes, after: bytes) -> list[Entry]:
         found += [
             Entry(e.key[len(folder) :].decode(), e.size, e.content, e.thumbnail)
             for e in page.entries
+            if not is_system_file(e.key)
         ]
         mark = page.next
     return sorted(found, key=lambda entry: entry.name)

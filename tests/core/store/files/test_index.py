@@ -207,3 +207,29 @@ async def test_a_search_starts_again_if_its_index_is_gone(w):
     await w.indexes.discard(w.bucket.id, "a test says so")
     second = await w.indexed.search(view, first.next, build=False)
     assert isinstance(first.next, bytes) and (second.has_restarted, second.found) == (True, 12)
+
+
+@pytest.mark.parametrize("source", ["scan", "index", "older index"])
+async def test_system_files_are_neither_listed_nor_counted(w, source, monkeypatch):
+    if source == "older index":
+        ask, fields = w.index.ask, {index_answers.ENTRIES: 10, index_answers.BIN: 7}
+        monkeypatch.setattr(
+            w.index, "ask", lambda b, q, build: ask(b, q[: fields[q[0]]], build=build)
+        )
+    monkeypatch.setattr(index_answers, "CHUNK_ROWS", 3)
+    keys = b"a a._b b ._a THUMBS.DB ._d/a ._d/._a empty/ empty/.DS_Store only/._a only/._b".split()
+    for key in keys:
+        await w.put(key, b"")
+    while not await w.indexes.build_step(w.bucket.id):
+        pass
+    files, shown = files_of(w) if source == "scan" else w.indexed, [b"._d/", *keys[:3], b"empty/"]
+    for order in ORDERS:
+        found = await files.search(View(b"", order, Search(""), hides_system=True))
+        assert sorted(each.key for each in found.entries) == [*shown, b"only/"]
+        assert (found.found, found.has_hidden) == (6, True)
+    assert (await files.search(View(b"", Order(), Search("a"), hides_system=True))).found == 3
+    assert (await files.search(View(b"", Order(), Search("")))).found == 8
+    await w.objects.delete_many(w.bucket, [DeleteKey(key) for key in keys])
+    found = await files.bin(BinView(b"", Search(""), hides_system=True), b"", FIRST)
+    counts = {each.row.path: each.row.files for each in found.rows}
+    assert (counts, found.found) == (dict.fromkeys(shown, 1) | {b"empty/": 0}, 5)

@@ -4,7 +4,7 @@ import { Icon } from "../../parts/icon.js";
 import { lazy, withTexts } from "../../parts/lazy.js";
 import { More } from "../../parts/list.js";
 import { withToast } from "../../parts/toasts.js";
-import { isSystemFile, mediaKind } from "../../photos/kinds.js";
+import { mediaKind } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
 import { isReadOnly, mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
@@ -39,12 +39,7 @@ export function Tab({ bucket, query, reload }) {
   const listed = useFolder(bucket.id, at, { search, ...order });
   const folder = useFoldersBySize(bucket.id, listed, order);
   const [view, setView] = useView(folder.entries, at);
-  const visible = folder.entries?.filter(({ key }) => view !== "grid" || !isSystemFile(key));
-  const selection = useSelection(
-    { ...folder, entries: visible },
-    { folder: at, search },
-    Boolean(search),
-  );
+  const selection = useSelection(folder, { folder: at, search }, Boolean(search));
   const add = adderTo(bucket, at);
   const [dialog, setDialog] = useState({});
   const [packing, setPacking] = useState(false);
@@ -96,6 +91,7 @@ export function Tab({ bucket, query, reload }) {
       <${Status} folder=${folder} search=${search} packing=${packing} />
       ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
       ${isEmpty && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
+      ${isEmpty && !search && folder.hasHidden && html`<p class="hint">${t("browser.system_files")}</p>`}
       <${More} list=${folder} />
     <//>
     <${UploadWatcher} bucket=${bucket.id} changed=${renew} />

@@ -23,7 +23,7 @@ async function searchSmallBuckets(search, signal, report) {
   await new Promise((resolve) => setTimeout(resolve, TYPING_MS));
   let [found, from] = [{}];
   do {
-    const part = await request("/api/search", { query: { search, from }, signal });
+    const part = await request("/api/search", { query: { search, from, hideSystem: 1 }, signal });
     found = { ...found, ...part.buckets };
     report(found);
     from = part.next;

@@ -27,7 +27,10 @@ async function readOnce({ path, query, join }, earlier, signal, report) {
   let [best, parts, found, limit] = [[], [], 0, Infinity];
   let from;
   do {
-    const stretch = await request(path, { query: { ...query, ...after, from }, signal });
+    const stretch = await request(path, {
+      query: { ...query, ...after, from, hideSystem: 1 },
+      signal,
+    });
     if (stretch.restarted) [best, found, limit, result.read] = [[], 0, Infinity, 0];
     limit = Math.min(limit, stretch.limit);
     // A search can find a folder again after a subfolder that it skipped.
@@ -35,11 +38,12 @@ async function readOnce({ path, query, join }, earlier, signal, report) {
     const fresh = stretch.entries.filter(({ key }) => !known.has(key));
     best = [...best, ...fresh].sort(byRank).slice(0, limit); // stable: ties stay in key order
     parts = join?.(parts, stretch) ?? [];
-    const joined = parts.filter(({ rank }) => !last || rank > last.rank);
+    const joined = parts.filter(({ rank, isHidden }) => !isHidden && (!last || rank > last.rank));
     found += stretch.found - (stretch.entries.length - fresh.length);
     result.entries = [...earlier, ...[...best, ...joined].sort(byRank).slice(0, limit)];
     result.total = earlier.length + found + joined.length;
     result.read += stretch.read;
+    result.hasHidden ||= Boolean(stretch.hasHidden);
     from = stretch.next;
     if (from) report({ ...result });
   } while (from);
@@ -69,7 +73,7 @@ export function useFolder(
  * Load the entries of `source`: {path, query, delayMs, join}. If an entry can span several
  * stretches, `join(parts, stretch)` returns all such entries so far.
  *
- * Returns {entries, total, read, reading, error, hasMore, more, reload}.
+ * Returns {entries, total, hasHidden, read, reading, error, hasMore, more, reload}.
  * While `reading` is set, the entries are only the first of those that were read so far.
  */
 export function useRanked(source) {

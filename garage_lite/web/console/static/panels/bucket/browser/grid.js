@@ -1,7 +1,7 @@
 // The grid view. For those who may write, it makes the thumbnails that the node does not.
 import { Notice } from "../../../parts/status.js";
 import { loadStyle } from "../../../photos/dom.js";
-import { isSystemFile, mediaKind } from "../../../photos/kinds.js";
+import { mediaKind } from "../../../photos/kinds.js";
 import { Tiles } from "../../../photos/tiles.js";
 import { bytes, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../../view.js";
@@ -84,13 +84,10 @@ export function Grid({ entries, folder, isCovered, ...shared }) {
     <${EntryLink} entry=${entry} ...${shared}>
       <${Frame} key=${entry.content} bucket=${shared.bucket.id} entry=${entry} tiles=${maker.tiles} /><//>
     <${SelectBox} entry=${entry} ...${shared} /><${ActionsButton} entry=${entry} ...${shared} /></li>`;
-  const shown = entries.filter(({ key }) => !isSystemFile(key));
-  const hidden = entries.length - shown.length;
   const allow = html`<button class="button small" onClick=${() => maker.allowMore()}>${t("photos.make")}</button>`;
   return html`<div class="stack">
-    <ul class="tiles">${shown.map(tile)}</ul>
+    <ul class="tiles">${entries.map(tile)}</ul>
     ${folder.hasMore && !folder.error && html`<${End} key=${entries.length} reached=${folder.more} />`}
-    ${hidden > 0 && html`<p class="soft small-text">${t("photos.system_files", { n: hidden })}</p>`}
     ${
       waitingBytes > 0 &&
       html`<div class="tiles-paused">

@@ -19,11 +19,15 @@ function rangeOf(entries, ...ends) {
 }
 
 /**
- * Keep the selection of a list: {entries, total, reading}, as `useFolder` returns it.
+ * Keep the selection of a list: {entries, total, reading, hasHidden}, as `useFolder` returns it.
  * `scope` says what is listed, such as {folder, search}. A new scope starts with nothing selected.
  * `isNested` says that an entry can be inside another.
  */
-export function useSelection({ entries = [], total = 0, reading }, scope, isNested = false) {
+export function useSelection(
+  { entries = [], total = 0, reading, hasHidden },
+  scope,
+  isNested = false,
+) {
   const id = JSON.stringify(scope);
   const [stored, store] = useState({ ...NOTHING, id });
   const state = stored.id === id ? stored : { ...NOTHING, id };
@@ -54,6 +58,8 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
     total > Math.min(loaded.length, NAMED_MAX)
       ? store({ ...NOTHING, id, isAll: true })
       : set(loaded, true);
+  // A whole folder is selected with its system files, whose names are not known here.
+  const isWhole = hasHidden && !isNested && !recent.length && count === total && loaded.every(has);
   return {
     count,
     total,
@@ -87,8 +93,8 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
     },
     /** Return {keys}, with `everything` instead if entries that are not loaded are selected. */
     value: () =>
-      isAll
-        ? { keys: [], everything: { ...scope, except: [...keys], count } }
+      isAll || (isWhole && count > 0)
+        ? { keys: [], everything: { ...scope, except: isAll ? [...keys] : [], count } }
         : { keys: [...keys] },
   };
 }

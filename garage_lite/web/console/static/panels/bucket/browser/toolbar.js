@@ -1,7 +1,7 @@
 // The controls above the files: the path, the buttons, the search, the sort order and the view.
 import { Icon } from "../../../parts/icon.js";
 import { SearchBox } from "../../../parts/list.js";
-import { isSystemFile, mediaKind } from "../../../photos/kinds.js";
+import { mediaKind } from "../../../photos/kinds.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { isReadOnly, mayWrite } from "../../../user.js";
@@ -38,9 +38,8 @@ export function useViewOptions(search) {
  * Return the view and its setter. Folders that hold mostly photos and videos have a choice of their
  * own, by default the grid. A folder's first entries decide, so that the view stays while it changes.
  */
-export function useView(entries, at) {
+export function useView(files, at) {
   const kind = useRef({});
-  const files = entries?.filter(({ key }) => !isSystemFile(key));
   if (kind.current.at !== at && files?.length)
     kind.current = { at, isPhotos: files.filter(mediaKind).length * 2 > files.length };
   const ofFiles = useStored("files view", VIEWS);

@@ -32,7 +32,12 @@ function join(earlier, { parts, unfinished }) {
   return [
     ...earlier.filter(({ name }) => !names.has(name)),
     ...[...names].flatMap((name) => joined(all.filter((row) => row.name === name))),
-  ].map((row) => ({ ...row, isCounting: row.name === unfinished }));
+  ].map((row) => ({
+    ...row,
+    isCounting: row.name === unfinished,
+    // System files add to a row's size, but are not counted.
+    isHidden: !row.files && (row.size > 0 || !row.key.endsWith("/")),
+  }));
 }
 
 /** Return the {path, deletion} of the row with this key. */
