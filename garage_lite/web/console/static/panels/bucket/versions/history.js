@@ -10,14 +10,37 @@ import { html, useState } from "../../../view.js";
 const withSeconds = (when) =>
   new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "medium" });
 
+/** A program that saves by renaming the old file writes the new one within this time. */
+const SAVE_MS_MAX = 60_000;
+const isEmpty = ({ marker, size }) => !marker && !size;
+
+/**
+ * Return a page of versions, without the empty one that Finder and Explorer create before they
+ * write a new file. `newer` is the last entry of the previous page that is not an empty version.
+ */
+async function readPage(path, key, { next: after, newer }) {
+  const read = (from) => request(`${path}/versions`, { query: { key, after: from } });
+  const { versions, next } = await read(after);
+  const beyond = next && versions.slice(-1).some(isEmpty) ? await read(next) : { versions: [] };
+  const shown = [];
+  for (const [at, one] of versions.entries()) {
+    const older = [...versions.slice(at + 1), ...beyond.versions].find((each) => !isEmpty(each));
+    const isFilled = newer?.size > 0;
+    const isSave = one.moved && isFilled && newer.modified - one.modified < SAVE_MS_MAX;
+    if (!(isEmpty(one) && isFilled && (older?.marker ?? !beyond.next))) shown.push({ ...one, isSave });
+    if (!isEmpty(one)) newer = one;
+  }
+  return { versions: shown, next: next && { next, newer } };
+}
+
+const markerText = ({ moved, isSave }) =>
+  t(isSave ? "versions.saved_marker" : moved ? "bin.moved_marker" : "versions.marker");
+
 /** `name` is the file's key. `changed()` is called after each restore or deletion. */
 export function HistoryDialog({ bucket, name, close, changed }) {
   const path = `/api/objects/${bucket.id}`;
   const [after, setAfter] = useState(null);
-  const result = useQuery(
-    () => request(`${path}/versions`, { query: { key: name, after } }),
-    [name, after],
-  );
+  const result = useQuery(() => readPage(path, name, after ?? {}), [name, after]);
   const [doomed, setDoomed] = useState(null);
   const [outcome, setOutcome] = useState({});
   const act = async (action, { key, version, modified }, done) => {
@@ -67,7 +90,7 @@ export function HistoryDialog({ bucket, name, close, changed }) {
           ? html`<ul class="names versions">${versions.map(
               (one) => html`
         <li key=${one.version}><div><strong>${withSeconds(one.modified)}</strong> ${one.latest && html`<${Tag} kind="good">${t("versions.current")}<//>`}
-            <p class="soft small-text">${one.marker ? t(one.moved ? "bin.moved_marker" : "versions.marker") : bytes(one.size)}</p></div>
+            <p class="soft small-text">${one.marker ? markerText(one) : bytes(one.size)}</p></div>
           ${doomed === one.version ? confirmation(one) : actions(one)}</li>`,
             )}</ul>`
           : html`<p>${t(after ? "versions.no_older" : "versions.none")}</p>`}<//>

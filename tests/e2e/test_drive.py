@@ -1,0 +1,150 @@
+"""Connects a drive in the browser, and looks at the files and versions that drives leave."""
+
+import socket
+import urllib.request
+from contextlib import closing
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, picture
+from tests.web.console.visitor import boto_for, with_space
+
+
+def check_both_widths(page, name):
+    check_accessible(page)
+    for size, suffix in ((NARROW, "-narrow"), (WIDE, "")):
+        page.set_viewport_size(size)
+        check_fits(page)
+        picture(page, f"drive-{name}{suffix}")
+
+
+@pytest.mark.parametrize("scheme", ["Basic", "Digest"])
+def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatch):
+    name, dialog = scheme.lower(), page.get_by_role("dialog")
+    member, bucket = with_space(node, name)
+    for content in (b"old", b"new"):
+        member.ask("PUT", f"/api/objects/{bucket}/content", content, key="Letters/a")
+    plain = node.asked("CreateBucket", {"globalAlias": f"{name}-plain"})["id"]
+    node.asked("AllowBucketAccount", {"name": name, "bucketId": plain, "access": "write"})
+    page.goto(f"{node.url}/#/keys?connect=1")
+    dialog.get_by_label("What do you want to connect?").select_option("A drive on a computer")
+    dialog.get_by_label("Whose device is it?").select_option(name)
+    expect(dialog.get_by_label("The drive opens")).to_have_value("*/")
+    expect(dialog).to_contain_text("keeps no old versions")
+    dialog.get_by_label("Name").fill("<b>Laptop")
+    check_both_widths(page, "connect")
+    if is_one_place := scheme == "Basic":
+        dialog.get_by_label("The drive opens").select_option(f"{name}-private/")
+        expect(dialog).not_to_contain_text("keeps no old versions")
+    dialog.get_by_role("button", name="Create").click()
+    page.get_by_role("button", name="Show").click()
+    expect(page.get_by_text("•")).to_have_count(0)
+    expect(page.get_by_text(f"This applies to: {name}-plain")).to_have_count(int(not is_one_place))
+    url, user, secret = page.locator(".facts code").all_inner_texts()
+    for system, start in (("GNOME", "dav"), ("KDE", "webdav")):
+        page.get_by_text(system).click()
+        expect(page.get_by_text(url.replace("http", start), exact=True)).to_be_visible()
+    page.get_by_text("Explorer on Windows").click()
+    with page.expect_download() as download:
+        page.get_by_role("link", name="explorer-limits.reg").click()
+    assert download.value.suggested_filename == "explorer-limits.reg"
+    check_both_widths(page, "key")
+
+    # As in the browser, the box's name leads to this machine.
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: resolve("127.0.0.1", *rest))
+    passwords = urllib.request.HTTPPasswordMgrWithDefaultRealm()
+    passwords.add_password(None, url, user, secret)
+    login = getattr(urllib.request, f"HTTP{scheme}AuthHandler")(passwords)
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}), login)
+
+    def send(method, address, **headers):
+        with client.open(urllib.request.Request(address, None, headers, method=method)) as answer:
+            return answer.read().decode()
+
+    assert ("/Letters/" if is_one_place else f"/{name}-plain/") in send("PROPFIND", url, Depth="1")
+    space = url if is_one_place else f"{url}{name}-private/"
+    send("MOVE", f"{space}Letters/", Destination=f"{space}Mail/")
+    assert send("GET", f"{space}Mail/a") == "new"
+    assert len(member.ask("GET", f"/api/objects/{bucket}/versions", key="Mail/a")["versions"]) == 2
+
+
+def test_system_files_are_hidden_and_go_with_their_folder(page, node):
+    (mac, bucket), dialog = with_space(node, "mac"), page.get_by_role("dialog")
+    keys = [".DS_Store", "Docs/._note.txt", "Docs/note.txt", "Only/Thumbs.db"]
+    for key in keys:
+        mac.ask("PUT", f"/api/objects/{bucket}/content", b"x", key=key)
+    for hide, total in (("", 2), ("1", 1)):
+        found = mac.ask("GET", "/api/search", search="note", hideSystem=hide)
+        assert found["buckets"][bucket]["total"] == total
+
+    def shows(place, *names):
+        page.goto("about:blank")
+        page.goto(f"{node.url}/#/buckets/{bucket}/{place}")
+        expect(page.locator("main .file")).to_contain_text(list(names))
+        expect(page.locator("main .file")).to_have_count(len(names))
+
+    shows("files?at=Only/")
+    expect(page.get_by_text("only hidden files")).to_be_visible()
+    check_both_widths(page, "only-hidden")
+    shows("files?search=note", "note.txt")
+    shows("files?search=._note", "._note.txt")
+    shows("files", "Docs", "Only")
+    page.get_by_role("checkbox", name="Select all").check()
+    page.get_by_role("button", name="Delete", exact=True).click()
+    dialog.get_by_role("button", name="Delete").click()
+    expect(dialog).to_have_count(0)
+    with closing(boto_for(node, mac.ask("POST", "/api/drives", {"name": "Mac"}))) as s3:
+        assert s3.list_objects_v2(Bucket="mac-private")["KeyCount"] == 0
+        shows("deleted?search=.DS_Store", ".DS_Store")
+        shows("deleted", "Docs")
+        page.get_by_role("button", name="Restore", exact=True).click()
+        expect(page.get_by_text("No deleted files")).to_be_visible()
+        listed = s3.list_objects_v2(Bucket="mac-private")["Contents"]
+        assert [each["Key"] for each in listed] == keys[1:3]
+
+
+TEXTS = {"x": "File deleted", "m": "File moved elsewhere", "r": "Replaced by the next version"}
+HISTORIES = {
+    "01": "1",
+    "0": "0",
+    "1020": "1020",
+    "1x002": "1x2",
+    "0x1": "0x1",
+    "01m02": "1r2",
+    "1m0": "1m0",
+    "0" + "1" * 50: "1" * 50,
+    "x0" + "1" * 49: "x" + "1" * 49,
+    "20" + "1" * 49: "20" + "1" * 49,
+}
+"""What was done and what is shown, oldest first. A digit is a version's size. A page has 50."""
+
+
+def test_the_history_hides_only_the_empty_start_of_a_file(page, node):
+    (win, bucket), dialog = with_space(node, "win"), page.get_by_role("dialog")
+    other = node.asked("CreateBucket", {"globalAlias": "elsewhere"})["id"]
+    node.asked("AllowBucketAccount", {"name": "win", "bucketId": other, "access": "write"})
+    path = f"/api/objects/{bucket}"
+    for number, (steps, shown) in enumerate(HISTORIES.items()):
+        key = f"{number}/file{number}"
+        for step in steps:
+            if step == "x":
+                win.ask("POST", f"{path}/delete", {"keys": [key]})
+            elif step == "m":
+                move = {"kind": "move", "keys": [key], "bucket": other, "to": ""}
+                win.ended(win.ask("POST", f"{path}/jobs", move)["job"])
+            else:
+                win.ask("PUT", f"{path}/content", bytes(int(step)), key=key)
+        page.goto("about:blank")
+        page.goto(f"{node.url}/#/buckets/{bucket}/files?at={number}/")
+        page.get_by_role("row").get_by_role("button", name="Actions").click()
+        dialog.get_by_role("button", name="Version history").click()
+        lines, wanted = dialog.locator("li p"), [TEXTS.get(each, each) for each in shown[::-1]]
+        expect(lines.first).to_be_visible()
+        if len(steps) > 50:
+            wanted = wanted[lines.count() :]
+            dialog.get_by_role("button", name="Older versions").click()
+            expect(dialog.get_by_text("No older").or_(lines)).to_have_count(1)
+        expect(lines).to_have_count(len(wanted))
+        expect(lines).to_contain_text(wanted)
