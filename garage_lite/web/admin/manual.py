@@ -180,6 +180,8 @@ def resolve_link(page: str, target: str) -> str | None:
     other = posixpath.normpath(posixpath.join(posixpath.dirname(page), path))
     if other in images():
         return PATH + other
+    if other.startswith("../console/static/"):
+        return other.removeprefix("../console")
     if not other.endswith(_SUFFIX) or other.removesuffix(_SUFFIX) not in pages():
         return None
     name = other.removesuffix(_SUFFIX)

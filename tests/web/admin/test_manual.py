@@ -68,6 +68,7 @@ def test_where_links_lead() -> None:
     assert resolve_link("limits", "index.md") == "/manual/"
     assert resolve_link("limits", "https://example.org/") == "https://example.org/"
     assert resolve_link("limits", "#memory") == "#memory"
+    assert 'href="/static/explorer-limits.reg"' in manual_page(PATH + "guide/drive")
     for nowhere in ("../../../LICENSE", "gone.md", "javascript:alert(1)", "//evil.example/x.md"):
         assert resolve_link("limits", nowhere) is None
 
