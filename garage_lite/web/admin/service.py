@@ -27,7 +27,7 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
-from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.limits import MIB
 from garage_lite.core.metrics import RequestMetrics
 from garage_lite.core.text.documents import json_problem
 from garage_lite.core.tracing import Tracer
@@ -45,14 +45,14 @@ from garage_lite.web.admin.protocol.operation import AdminOperation, Body
 from garage_lite.web.admin.request_log import ADDRESS, INVALID_TOKEN, NOTE, TOKEN, RequestLog
 from garage_lite.web.admin.status_page import CONTENT_SECURITY_POLICY, status_page
 from garage_lite.web.http import internals
-from garage_lite.web.http.connection import StrictConnection
+from garage_lite.web.http.connection import ConsoleConnection
 from garage_lite.web.http.fallback import PlainConnection
 from garage_lite.web.http.limits import BoundedConnection, BoundedServer
 from garage_lite.web.http.middleware import TRACEPARENT, UNKNOWN
 from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE
 from garage_lite.web.http.response import has_left as connection_has_left
-from garage_lite.web.http.server import listen
+from garage_lite.web.http.server import READ_BUFFER_BYTES, listen
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.i18n import request_language
 
@@ -422,11 +422,17 @@ class AdminServer(BoundedServer):
         super().__init__(self._serve, CONNECTIONS_MAX)
         self._log = request_log
         self._handler = handler
-        self._connection_class = StrictConnection if internals.are_usable() else PlainConnection
+        self._in_flight = 0
+        self._new_connection: Callable[..., BoundedConnection] = PlainConnection
+        if internals.are_usable():
+            self._new_connection = partial(ConsoleConnection, in_flight=lambda: self._in_flight)
 
     def __call__(self) -> web.RequestHandler:
-        return self._connection_class(
-            self, keepalive_timeout=KEEPALIVE_SECONDS, lingering_time=1, read_bufsize=64 * KIB
+        return self._new_connection(
+            self,
+            keepalive_timeout=KEEPALIVE_SECONDS,
+            lingering_time=1,
+            read_bufsize=READ_BUFFER_BYTES,
         )
 
     def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
@@ -437,6 +443,7 @@ class AdminServer(BoundedServer):
         connection = cast(BoundedConnection, request.protocol)
         connection.request_started(request.content)
         started_us, response = self._begin_line(connection, request), None
+        self._in_flight += 1
         try:
             response = await self._handler(request)
         except ConnectionError:
@@ -444,6 +451,7 @@ class AdminServer(BoundedServer):
                 raise
             response = web.Response(status=_CLIENT_CLOSED)  # aiohttp would log the error as ours
         finally:
+            self._in_flight -= 1
             connection.request_finished()
             connection.set_deadline(KEEPALIVE_SECONDS + HEADER_SECONDS_MAX)
             self._end_line(request, response, started_us)

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from asyncio import selector_events
+from collections.abc import Callable
 from typing import Any, Final
 
 from aiohttp import EMPTY_PAYLOAD, StreamReader
@@ -60,10 +61,10 @@ class StrictConnection(BoundedConnection):
 
     aiohttp limits the size and number of headers, which still allows 1.6 MB per request and 32
     pipelined requests. Here, a request head is cut off shortly above the size that any service
-    accepts, and at most two requests are queued.
+    accepts, and at most two requests are queued. The receive size for bodies follows the load.
     """
 
-    __slots__ = ("_body", "_body_bytes", "_head_bytes")
+    __slots__ = ("_body", "_body_bytes", "_full", "_head_bytes")
 
     def __init__(self, server: BoundedServer, **settings: Any) -> None:
         super().__init__(server, **settings)
@@ -75,6 +76,8 @@ class StrictConnection(BoundedConnection):
         """Content-Length of that body, or 0 if it has none."""
         self._head_bytes = 0
         """Bytes received since the parser last produced a request or body data."""
+        self._full = False
+        """Whether the body buffer was full at the last check."""
 
     @property
     def is_idle(self) -> bool:
@@ -128,11 +131,110 @@ class StrictConnection(BoundedConnection):
             length = message.headers.get("Content-Length", "").lstrip("0")
             self._body, self._body_bytes = body, int(length or 0)
 
+    def _adjust_receive_size(self, *, is_awaited: bool = True) -> None:
+        """Set the receive size for a body: larger under light load, smaller under heavy load.
+
+        asyncio allocates the full size before it knows how much data has arrived. On the other
+        hand, each receive has a fixed cost, which at 64 KiB is a tenth of the total cost of a large
+        upload.
+        """
+        transport: Any = self.transport
+        if transport is None:
+            return
+        # Do not read far past the body: that data is parsed before it can be rejected.
+        expected = min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX)
+        if not self._body_bytes and not self._body.is_eof():
+            expected = min(self._body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
+        share, default = self._share if is_awaited else 0, _default_receive_size()
+        smallest = BODY_RECEIVE_BYTES_MIN if is_awaited else _READ_AHEAD_BYTES
+        tls = getattr(transport, "_ssl_protocol", None)
+        if tls is None:
+            least = min(default, max(_SHRINK_FACTOR * share, smallest))
+            transport.max_size = max(least, min(share, max(default, expected)))
+        else:
+            # asyncio copies the received bytes out at once, so all connections can use one buffer.
+            # If these private names change, the connection keeps its own buffer.
+            tls._ssl_buffer = shared = self._server.tls_buffer
+            # OpenSSL's input buffer never shrinks, so only a body that moves gets larger receives.
+            wanted = min(share, expected, self._body.total_bytes // _TLS_GROWTH_DIVISOR)
+            least = min(tls.max_size, max(_SHRINK_FACTOR * share, smallest))
+            tls._ssl_buffer_view = shared[: max(least, wanted)]
+
+    @property
+    def _share(self) -> int:
+        """Requests that arrive together are not in flight yet, so at first every connection
+        counts. A body that then has to wait for memory keeps all that it has received."""
+        is_new = self._body.total_bytes <= _default_receive_size()
+        sharing = self._server.open_count if is_new else self._in_flight
+        return RECEIVE_TOGETHER_BYTES // max(sharing, 1)
+
+    def _pause_transport_reading(self) -> None:
+        """Under light load, pause reading only if a second receive finds the buffer still full.
+
+        aiohttp pauses after each receive of a large body and resumes once the data is consumed,
+        which is usually immediately. That costs as much as the receive itself.
+        """
+        if self._full or self._buffer_paused or self._share <= _default_receive_size():
+            super()._pause_transport_reading()
+        self._full = True
+
+    def resume_reading(self, resume_parser: bool = True) -> None:
+        """Resume reading only if it was paused, and skip the parser within a body of known length.
+
+        aiohttp calls this and reruns the parser for every chunk consumed from a body, which is
+        wasted work in those cases.
+        """
+        self._full = False
+        if self._reading_paused:
+            super().resume_reading(resume_parser and not self._is_inside_body)
+            if self._share <= _default_receive_size():
+                self._loop.call_soon(self._limit_read_ahead)
+
+    def _limit_read_ahead(self) -> None:
+        """Under heavy load, receive little for a reader that has not asked for more.
+
+        It waits for memory or for the disk, and a hundred full buffers would take 4 MiB. Reading
+        resumes when it takes that little.
+        """
+        if not self._body.is_eof():
+            self._body._high_water = 0
+            self._adjust_receive_size(is_awaited=self._body._waiter is not None)
+
+    @property
+    def _is_inside_body(self) -> bool:
+        """Whether all received data belongs to an incomplete body of known length."""
+        return self.body_bytes_left > 0 and not self._messages
+
+    @property
+    def _in_flight(self) -> int:
+        """The number of requests that the connection's server is handling."""
+        raise NotImplementedError
+
+
+class ConsoleConnection(StrictConnection):
+    """A connection whose requests all take aiohttp's normal path."""
+
+    __slots__ = ("_count_requests",)
+
+    def __init__(
+        self, server: BoundedServer, in_flight: Callable[[], int], **settings: Any
+    ) -> None:
+        super().__init__(server, **settings)
+        self._count_requests = in_flight
+
+    @property
+    def _in_flight(self) -> int:
+        return self._count_requests()
+
+    def data_received(self, data: bytes) -> None:
+        super().data_received(data)
+        self._adjust_receive_size()
+
 
 class HttpConnection(StrictConnection):
     """A client connection that serves complete requests on the fast path."""
 
-    __slots__ = ("_body_timer", "_direct", "_endpoint", "_full", "_held", "_repair")
+    __slots__ = ("_body_timer", "_direct", "_endpoint", "_held", "_repair")
 
     def __init__(self, server: BoundedServer, endpoint: Endpoint, **settings: Any) -> None:
         super().__init__(server, **settings)
@@ -144,8 +246,10 @@ class HttpConnection(StrictConnection):
         request."""
         self._body_timer: asyncio.TimerHandle | None = None
         """Set while a request is held back for its body."""
-        self._full = False
-        """Whether the body buffer was full at the last check."""
+
+    @property
+    def _in_flight(self) -> int:
+        return self._endpoint.in_flight
 
     def data_received(self, data: bytes) -> None:
         data = self._repair.feed(data)
@@ -203,80 +307,6 @@ class HttpConnection(StrictConnection):
             self._body_timer, self._waiter, self._held = None, self._held, None
             if self._waiter is not None and not self._waiter.done():
                 self._begin_request(may_wait=False)
-
-    def _adjust_receive_size(self, *, is_awaited: bool = True) -> None:
-        """Set the receive size for a body: larger under light load, smaller under heavy load.
-
-        asyncio allocates the full size before it knows how much data has arrived. On the other
-        hand, each receive has a fixed cost, which at 64 KiB is a tenth of the total cost of a large
-        upload.
-        """
-        transport: Any = self.transport
-        if transport is None:
-            return
-        # Do not read far past the body: that data is parsed before it can be rejected.
-        expected = min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX)
-        if not self._body_bytes and not self._body.is_eof():
-            expected = min(self._body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
-        share, default = self._share if is_awaited else 0, _default_receive_size()
-        smallest = BODY_RECEIVE_BYTES_MIN if is_awaited else _READ_AHEAD_BYTES
-        tls = getattr(transport, "_ssl_protocol", None)
-        if tls is None:
-            least = min(default, max(_SHRINK_FACTOR * share, smallest))
-            transport.max_size = max(least, min(share, max(default, expected)))
-        else:
-            # asyncio copies the received bytes out at once, so all connections can use one buffer.
-            # If these private names change, the connection keeps its own buffer.
-            tls._ssl_buffer = shared = self._server.tls_buffer
-            # OpenSSL's input buffer never shrinks, so only a body that moves gets larger receives.
-            wanted = min(share, expected, self._body.total_bytes // _TLS_GROWTH_DIVISOR)
-            least = min(tls.max_size, max(_SHRINK_FACTOR * share, smallest))
-            tls._ssl_buffer_view = shared[: max(least, wanted)]
-
-    @property
-    def _share(self) -> int:
-        """Requests that arrive together are not in flight yet, so at first every connection
-        counts. A body that then has to wait for memory keeps all that it has received."""
-        is_new = self._body.total_bytes <= _default_receive_size()
-        sharing = self._server.open_count if is_new else self._endpoint.in_flight
-        return RECEIVE_TOGETHER_BYTES // max(sharing, 1)
-
-    def _pause_transport_reading(self) -> None:
-        """Under light load, pause reading only if a second receive finds the buffer still full.
-
-        aiohttp pauses after each receive of a large body and resumes once the data is consumed,
-        which is usually immediately. That costs as much as the receive itself.
-        """
-        if self._full or self._buffer_paused or self._share <= _default_receive_size():
-            super()._pause_transport_reading()
-        self._full = True
-
-    def resume_reading(self, resume_parser: bool = True) -> None:
-        """Resume reading only if it was paused, and skip the parser within a body of known length.
-
-        aiohttp calls this and reruns the parser for every chunk consumed from a body, which is
-        wasted work in those cases.
-        """
-        self._full = False
-        if self._reading_paused:
-            super().resume_reading(resume_parser and not self._is_inside_body)
-            if self._share <= _default_receive_size():
-                self._loop.call_soon(self._limit_read_ahead)
-
-    def _limit_read_ahead(self) -> None:
-        """Under heavy load, receive little for a reader that has not asked for more.
-
-        It waits for memory or for the disk, and a hundred full buffers would take 4 MiB. Reading
-        resumes when it takes that little.
-        """
-        if not self._body.is_eof():
-            self._body._high_water = 0
-            self._adjust_receive_size(is_awaited=self._body._waiter is not None)
-
-    @property
-    def _is_inside_body(self) -> bool:
-        """Whether all received data belongs to an incomplete body of known length."""
-        return self.body_bytes_left > 0 and not self._messages
 
     def _serve_directly(self, exchange: HttpExchange) -> None:
         assert self._parser is not None and self._manager is not None
