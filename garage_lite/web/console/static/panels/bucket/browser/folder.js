@@ -28,7 +28,7 @@ async function readOnce({ path, query, join }, earlier, signal, report) {
   let from;
   do {
     const stretch = await request(path, {
-      query: { ...query, ...after, from, hideSystem: 1 },
+      query: { hideSystem: 1, ...query, ...after, from },
       signal,
     });
     if (stretch.restarted) [best, found, limit, result.read] = [[], 0, Infinity, 0];
