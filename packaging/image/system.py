@@ -25,6 +25,7 @@ PACKAGES: Final = (
     *("iproute2", "iputils-ping", "wpasupplicant", "wireless-regdb", "openssh-server"),
     *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades", "lego"),
     *("libbrotli1", "miniupnpc", "smartmontools", "libvips-tools", "libheif-plugin-libde265"),
+    "ntfs-3g",  # The kernel of the backports has no ntfs3.
 )
 RASPBERRY_PACKAGES: Final = ("raspi-firmware", "firmware-brcm80211", "busybox-static")
 HARDWARE: Final = {
