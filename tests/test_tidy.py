@@ -104,6 +104,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "services.export.folder",
         "services.export.tree",
         "privileged.commands",
+        "privileged.folder_reader",
         "config",
         "core.disk.fs.access",
         "core.disk.fs.attributes",
@@ -118,10 +119,15 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "random": (),
     "secrets": (),
     "shutil": ("cli.local.quick_start",),
-    "signal": ("server.listeners", "server.main", "updates.launcher", "updates.program"),
+    "signal": (
+        *("server.listeners", "server.main", "updates.launcher", "updates.program"),
+        "cli.remote.import_folder",
+    ),
     "socket": (
         "core.optional",
         "appliance.main",
+        "privileged.folder_reader",
+        "services.transfer.importing.folder_source",
         "privileged.server",
         "privileged.web_ports",
         "cli.local.privileged",
@@ -148,6 +154,8 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
     "subprocess": ("privileged.commands", "updates.program"),
     "tempfile": (),
     "threading": (
+        "privileged.folder_reader",
+        "privileged.import_disks",
         "cli.shell.connect",
         "appliance.alerts",
         "services.alerts",

@@ -100,6 +100,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/test_auto_update.py",
         "tests/cli/test_dynamic_dns.py",
         "tests/services/transfer/importing/test_nodes.py",
+        "tests/cli/test_import_folder.py",
         "tests/services/certificates/test_pebble.py",
         "tests/release/test_stored_features.py",
         "tests/release/test_update_trial.py",
@@ -324,6 +325,8 @@ SELECTION: Final = (
     # applications: only Debian's, because CI does not install those from PyPI
     "tests/clients/test_programs.py",
     "tests/clients/test_reverse_proxies.py::test_keys_arrive_unchanged",
+    "tests/clients/test_webdav.py::test_litmus",
+    "tests/clients/test_webdav.py::test_a_folder_is_copied_renamed_and_deleted[subfolder-rclone]",
 )
 """What CI runs of the other parts: folders, files, test functions, or single cases."""
 

@@ -35,6 +35,7 @@ NO_ADDRESS_ERRORS: Final[tuple[int, ...]] = (
 """The results of getaddrinfo which say that a name has no address of the wanted family."""
 O_DIRECT: Final[int] = getattr(os, "O_DIRECT", 0)
 """0 if unknown, because the value differs by architecture. Durability does not depend on it."""
+O_NOATIME: Final[int] = getattr(os, "O_NOATIME", 0)
 
 _REFUSED: Final = frozenset({errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM})
 """How a kernel without a call, or a seccomp filter, responds. The call has then done nothing."""
@@ -53,7 +54,7 @@ _OPENAT2: Final = 437
 """The number of the system call, on all supported architectures."""
 _AT_FDCWD: Final = -100
 _RESOLVE_CACHED: Final = 0x20
-_OPEN_QUIETLY: Final = os.O_RDONLY | os.O_CLOEXEC | getattr(os, "O_NOATIME", 0)
+_OPEN_QUIETLY: Final = os.O_RDONLY | os.O_CLOEXEC | O_NOATIME
 """Updating the access time could wait for the file system's journal."""
 _CACHED_OPEN_HOW: Final = array.array("Q", [_OPEN_QUIETLY, 0, _RESOLVE_CACHED]).tobytes()
 _MADV_DONTNEED: Final = 4
@@ -173,6 +174,17 @@ def _call_c(name: str, *arguments: tuple[str, Any]) -> int:
         number = get_errno()
         raise OSError(number, os.strerror(number))
     return result
+
+
+def send_file(target: int, file: int, offset: int, length: int) -> int:
+    """Send up to `length` bytes of a file, without a copy where that works. Return how many."""
+    try:
+        if hasattr(os, "sendfile"):
+            return os.sendfile(target, file, offset, length)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, *_REFUSED):
+            raise
+    return os.write(target, os.pread(file, min(length, 1 << 18), offset))
 
 
 def set_malloc_option(option: int, value: int) -> None:

@@ -6,6 +6,8 @@ runs as root, and the client through which a node calls it.
     server        accepts, authorizes and dispatches requests on a Unix socket
     disks         lists, formats and mounts disks
     volumes       mounts file systems for backups and restores
+    import_disks  mounts a USB disk for an import
+    folder_reader reads that disk, or the folder of `garage-lite import`, for the node
     smart         reads a drive's SMART report
     file_systems  checks a file system that has failed, and mounts it again
     host          clock, Wi-Fi and power

@@ -19,6 +19,7 @@ from garage_lite.core.text.coded import code_json
 from garage_lite.privileged.disks import Disks
 from garage_lite.privileged.file_systems import FileSystems
 from garage_lite.privileged.host import HostControl
+from garage_lite.privileged.import_disks import ImportDisks, is_reading
 from garage_lite.privileged.protocol import (
     REQUEST_BYTES_MAX,
     PrivilegedRequest,
@@ -43,6 +44,7 @@ _CREDENTIALS: Final = struct.Struct("=iII")
 """`struct ucred` from socket(7): process, user and group ids."""
 _IN_THREADS: Final = frozenset(
     {"read_smart", "test_file_system", "unmount_file_system", "check_file_system"}
+    | {"open_import", "close_import"}
 )
 """The operations that may wait long for the one disk that they name."""
 THREADS_MAX: Final = 16
@@ -55,6 +57,7 @@ def operation_handlers(
 ) -> Mapping[str, OperationHandler]:
     """Return the handler for each operation in protocol.OPERATIONS."""
     volumes, file_systems = Volumes(disks), FileSystems(disks)
+    imports = ImportDisks(disks, volumes)
 
     def smart(drive: str, is_active: bool) -> list[object]:
         verdict, detail, model = read_smart(disks.system, drive, is_active)
@@ -79,6 +82,9 @@ def operation_handlers(
         "detach_volumes": lambda keep: volumes.detach(keep),
         "inspect_volume": lambda volume: {"path": volumes.inspect(volume)},
         "release_volume": lambda volume: volumes.release(volume),
+        "list_import_volumes": lambda: [volume._asdict() for volume in imports.all()],
+        "open_import": lambda volume: imports.open(volume),
+        "close_import": lambda volume: imports.close(volume),
         "ask_clock": lambda: {"synchronised": host.is_synchronised()},
         "set_clock": lambda seconds: host.set_clock(seconds),
         "ask_wifi": lambda: {"interface": host.wifi_interface()},
@@ -116,7 +122,7 @@ class PrivilegedServer:
             try:
                 client, _ = self._listening.accept()
             except TimeoutError:
-                if self._waiting or is_busy():
+                if self._waiting or is_busy() or is_reading():
                     continue
                 return
             descriptors: list[int] = []
@@ -154,7 +160,8 @@ class PrivilegedServer:
         client.sendall(encode_line(response))
 
     def _start_thread(self, client: socket.socket, request: PrivilegedRequest) -> None:
-        subject = request.arguments.get("drive") or request.arguments["mount"]
+        named = request.arguments
+        subject = named.get("drive") or named.get("volume") or named["mount"]
         if subject in self._waiting or len(self._waiting) >= THREADS_MAX:
             raise Refused("busy", f"an earlier request for {subject} has not ended")
         arguments = (client.dup(), request, subject)

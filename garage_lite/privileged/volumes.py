@@ -82,10 +82,13 @@ class Volumes:
         volume, _ = self._require(id)
         if volume.mounted_at:
             return volume.mounted_at[0]
-        path, options = self._inspect_path(id), f"ro,{self._options(volume.file_system)}"
         # The newest backup on a disk that was just unplugged may be only in its journal.
         is_for_backups = volume.kind == "usb" or volume.label == LABEL
-        if not is_for_backups and volume.file_system in _NO_REPLAY:
+        return self.mount_read_only(volume, self._inspect_path(id), may_replay=is_for_backups)
+
+    def mount_read_only(self, volume: Volume, path: str, *, may_replay: bool) -> str:
+        options = f"ro,{self._options(volume.file_system)}"
+        if not may_replay and volume.file_system in _NO_REPLAY:
             options += f",{_NO_REPLAY[volume.file_system]}"
         self._disks.run_checked(
             *("systemd-mount", "--quiet", "--collect", "--fsck=no", "--automount=no"),
@@ -97,7 +100,10 @@ class Volumes:
 
     def release(self, id: str) -> None:
         """Undo the mount of `inspect`, also if the disk has been unplugged since."""
-        unit = f"{systemd_escape(self._inspect_path(id))}.mount"
+        self.unmount(self._inspect_path(id))
+
+    def unmount(self, path: str) -> None:
+        unit = f"{systemd_escape(path)}.mount"
         if not self._system.run("systemctl", "is-active", "--quiet", unit).status:
             self._disks.run_checked("systemctl", "stop", unit)
 

@@ -120,7 +120,7 @@ async def open_listeners(
     opened: asyncio.Future[_Instruments] = asyncio.Future()
     s3 = _s3_context(node, admin, opened)
     https = Lazy(partial(_start_https, node, s3, console_listeners, opened))
-    imports, mirrors = add_imports(node, admin), lazy_mirrors(node, mesh, admin)
+    imports, mirrors = add_imports(node, admin, console.privileged), lazy_mirrors(node, mesh, admin)
     _add_services(admin, backups, https, mirrors)
     admin.services.add(CONSOLE_URL, console_listeners.url)
     folder_jobs = add_folder_jobs(node, admin, s3, console.audit)

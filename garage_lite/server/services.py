@@ -31,8 +31,8 @@ from garage_lite.services.alerts.service import AlertService
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.dynamic_dns.operations import DYNAMIC_DNS
 from garage_lite.services.friends.operations import FRIENDS
-from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
-from garage_lite.services.transfer.importing.operations import IMPORTS
+from garage_lite.services.transfer.importing.context import CREDENTIALS, NO_SERVICE, ImportContext
+from garage_lite.services.transfer.importing.operations import IMPORTS, PRIVILEGED
 from garage_lite.web.admin.protocol.context import FOLDER_JOBS, AdminContext
 from garage_lite.web.console.auth.audit import AuditLog
 from garage_lite.web.s3.protocol.context import S3Context
@@ -40,6 +40,7 @@ from garage_lite.web.s3.protocol.context import S3Context
 if TYPE_CHECKING:
     from garage_lite.core.workers.folders.record import Record
     from garage_lite.core.workers.folders.service import FolderJobs
+    from garage_lite.privileged.client import PrivilegedClient
     from garage_lite.services.backup.repository.backend import Backend
     from garage_lite.services.dynamic_dns.service import DynamicDns
     from garage_lite.services.friends.service import Friends
@@ -47,19 +48,24 @@ if TYPE_CHECKING:
     from garage_lite.services.transfer.mirror.service import Mirrors
 
 
-def add_imports(node: Node, admin: AdminContext) -> AbstractAsyncContextManager[None]:
+def add_imports(
+    node: Node, admin: AdminContext, privileged: PrivilegedClient | None
+) -> AbstractAsyncContextManager[None]:
     """Return the context that resumes an interrupted import, and interrupts it at the end."""
     files, directory = node.monitored_files, f"{node.config.metadata_dir}/imports"
+    privileged = privileged or NO_SERVICE
 
     async def load() -> Imports:
         from garage_lite.services.transfer.importing.service import Imports
 
         access = BucketConfig(node.buckets, node.catalog)
         store = node.storage, node.objects, node.uploads, access, node.keys
-        return await Imports.load(ImportContext(*store, node.workers.runner, files, directory))
+        jobs = node.workers.runner, files, directory
+        return await Imports.load(ImportContext(*store, *jobs, privileged))
 
     imports = Lazy(load, lambda: files.exists(directory), saves_alone=True)
     admin.services.add(IMPORTS, imports)
+    admin.services.add(PRIVILEGED, privileged)
     return imports.running(
         lambda service: service.stop(), lambda: files.exists(f"{directory}/{CREDENTIALS}.json")
     )

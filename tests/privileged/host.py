@@ -136,6 +136,10 @@ class SimBox:
                 return CommandResult(0, "", "")
             case "systemctl":
                 return self._systemctl(*arguments)
+            case "blockdev":
+                (disk,) = (d for d in self.disks.values() if f"/dev/{d.name}" in arguments[-1])
+                disk.read_only = arguments[0] == "--setro"
+                return CommandResult(0, "", "")
             case "hostnamectl":
                 self.files["/etc/hostname"] = arguments[-1]
                 return CommandResult(0, "", "")
@@ -251,7 +255,7 @@ class SimBox:
         return disk.mounted is None and not disk.busy
 
     def read_start(self, device: str, length: int) -> bytes:
-        disk = self.disks[device.removeprefix("/dev/")]
+        disk = next(d for d in self.disks.values() if device.startswith(f"/dev/{d.name}"))
         if disk.broken:
             raise OSError("Input/output error")
         return disk.bytes[:length].ljust(length, b"\0")

@@ -39,7 +39,11 @@ from garage_lite.services.dynamic_dns.record import DnsRecord
 from garage_lite.services.dynamic_dns.settings import DnsSettings
 from garage_lite.services.friends import record as friends
 from garage_lite.services.friends.copies import CopyReport
-from garage_lite.services.transfer.importing.record import Credentials, ImportRecord
+from garage_lite.services.transfer.importing.record import (
+    Credentials,
+    FolderCredentials,
+    ImportRecord,
+)
 from garage_lite.services.transfer.mirror.record import MirrorRecord
 from garage_lite.updates import plan
 from garage_lite.updates.settings import UpdateSettings
@@ -87,6 +91,7 @@ RECORDS = {
     ),
     "import": _json(ImportRecord),
     "import's credentials": _json(Credentials),
+    "folder import's credentials": _json(FolderCredentials),
     "mirror": _json(MirrorRecord),
     "friend": _listed(friends.Friend, friends.encode, friends.decode),
     "friend's copy": _json(CopyReport),

@@ -7,15 +7,25 @@ from garage_lite.cli.shell.command import Option, Positional, command, flag, val
 COMMANDS: Final = (
     command(
         "import",
-        "Copy buckets from another S3 server",
+        "Copy a folder, or the buckets of another S3 server",
         Positional(
-            "URL", "The source's S3 API; set SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY"
+            "SOURCE",
+            "A folder, or an S3 URL with SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY set",
+            kind="file",
         ),
-        Option(("--bucket",), "Bucket to copy; may be repeated [all]", "NAME", many=True),
+        Option(
+            ("--bucket",),
+            "Bucket to copy; may be repeated [all]. For a folder: where to put it [its name]",
+            "NAME",
+            many=True,
+        ),
         value_option("--users", "FILE", "Import MinIO's users from `mc admin cluster iam export`"),
         flag("--versions", "Also copy older versions and delete markers"),
         flag("--overwrite", "Replace objects that were written here and differ"),
-        flag("--recheck", "Also compare the tags and locks of unchanged objects"),
+        flag(
+            "--recheck",
+            "Also compare the tags and locks of unchanged objects, or the content of files",
+        ),
         flag("--ignore-etags", "Copy objects whose content does not match their ETag"),
         value_option(
             "--garage-admin",
@@ -26,7 +36,11 @@ COMMANDS: Final = (
         value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format"),
         flag("--detach", "Return once the import has started"),
         shows=True,
-        examples=("http://old-nas:9000", "https://s3.example.org --bucket photos --versions"),
+        examples=(
+            "/mnt/old/Photos --bucket family/photos",
+            "http://old-nas:9000",
+            "https://s3.example.org --bucket photos --versions",
+        ),
         run="remote.imports:start",
     ),
     command(

@@ -19,6 +19,7 @@ dynamic_dns    the `dynamic-dns` commands
 notifications  the `notification` commands
 maintenance    `worker`, `repair`, `meta` and `json-api`
 versions       `bucket versioning` and `bucket empty`
+import_folder  starts the reader of `import FOLDER`
 imports        `import` and `import-status`
 mirror         the `mirror` commands
 losses         the `loss` commands

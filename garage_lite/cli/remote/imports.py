@@ -8,9 +8,12 @@ from __future__ import annotations
 import asyncio
 import getpass
 import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypedDict
 
+from garage_lite.cli.remote.import_folder import names_folder, start_reader
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.cli.shell.inputs import ask, read_certificate, read_file
@@ -44,9 +47,11 @@ _RESOLVE: Final = "Repeating the import will not help until you resolve the caus
 
 def start(context: Context) -> None:
     """The prompts come before the event loop starts, so that Ctrl-C interrupts them."""
+    if names_folder(context):
+        return _start_folder(context)
     values = context.values
     request: StartImportRequest = {
-        "url": values["url"],
+        "url": values["source"],
         "caCertificate": read_certificate(values["ca_cert"], "--ca-cert: ", "cannot read"),
         "accessKeyId": _credential(context, "SOURCE_ACCESS_KEY_ID", "access key ID", shown=True),
         "secretAccessKey": _credential(context, "SOURCE_SECRET_ACCESS_KEY", "secret access key"),
@@ -65,19 +70,45 @@ def start(context: Context) -> None:
     asyncio.run(with_node(partial(_start, request), context))
 
 
-async def _start(request: StartImportRequest, context: Context, api: Api) -> None:
-    path = context.values["users"]
+def _start_folder(context: Context) -> None:
+    request, end_reader = start_reader(context)
+
+    async def run(context: Context, api: Api) -> None:
+        with _refusals():
+            job = await api.call(ops.StartFolderImport(request), named=False)
+        unstarted.pop_all()
+        await _show(context, api, job, None, pause=0.25)
+
+    with ExitStack() as unstarted:
+        unstarted.callback(end_reader)
+        asyncio.run(with_node(run, context))
+
+
+@contextmanager
+def _refusals() -> Iterator[None]:
     try:
-        users = None if path is None else await import_users(api, path, request)
-        job = await api.call(ops.StartImport(request), named=False)
+        yield
     except CommandFailed as error:
         cause = str(error).removeprefix("InvalidRequest (400): ")
         raise CommandFailed(f"The import was not started. {cause}") from error
+
+
+async def _start(request: StartImportRequest, context: Context, api: Api) -> None:
+    path = context.values["users"]
+    with _refusals():
+        users = None if path is None else await import_users(api, path, request)
+        job = await api.call(ops.StartImport(request), named=False)
+    await _show(context, api, job, users)
+
+
+async def _show(
+    context: Context, api: Api, job: ImportReport, users: ImportedUsers | None, pause: float = 0.02
+) -> None:
     _print_header(job)
     if context.values["detach"]:
         print(f"\nThe node runs the import. To follow it, run: {_FOLLOW}")
     else:
-        job = await _follow(api, job)
+        job = await _follow(api, job, pause)
     context.json.show(job if users is None else {**job, "users": users})
     if not context.values["detach"]:
         _check_outcome(job)
@@ -139,7 +170,7 @@ def _print_header(job: ImportReport) -> None:
     )
 
 
-async def _follow(api: Api, first: ImportReport) -> ImportReport:
+async def _follow(api: Api, first: ImportReport, pause: float = 0.02) -> ImportReport:
     """Show an import's progress until it ends. Print its report and return its final state."""
 
     async def refresh(job: ImportReport) -> ImportReport:
@@ -156,6 +187,7 @@ async def _follow(api: Api, first: ImportReport) -> ImportReport:
         lambda job: job["state"] == "running",
         refresh,
         lambda job: _progress(job) + (f". Retrying: {job['retrying']}" if job["retrying"] else ""),
+        pause=pause,
         logged=True,
         phase=lambda job: bool(job["retrying"]),
         percent=lambda job: percent_of(job["counts"]["done"], job["counts"]["total"]),

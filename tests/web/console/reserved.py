@@ -34,7 +34,7 @@ ADMIN_OPERATIONS = """
     SetNodeStorageLimit SetNotificationTarget SetPublicEndpoint SetRouterPort SetRouterWebPorts
     SetUpdateSettings SetWorkerVariable StartBackup StartImport StartMirror TestNotificationTarget
     UpdateAccount UpdateAdminToken UpdateAlertSettings UpdateClusterLayout UpdateMirror VerifyBackup
-    EndAccountLogins GetBackupEstimate PauseBackup ResumeBackup
+    EndAccountLogins GetBackupEstimate PauseBackup ResumeBackup ListImportDisks StartFolderImport
 """
 ADMIN_ROUTES = """
     GET:/api/alerts GET:/api/alerts/settings GET:/api/audit GET:/api/backup/disks

@@ -1,15 +1,17 @@
-"""Imports buckets from another S3 server into this cluster.
+"""Imports buckets of another S3 server, a folder or a disk into this cluster.
 
-context      the parts of a node that imports use
-destination  a bucket of this cluster as the destination of the engine
-differences  names the properties of an object that the import has changed
-job          runs one import, bucket by bucket
-operations   the admin operations
-outage       waits while the source is down
-plan         decides which versions of a key to copy
-probe        checks the source before an import starts
-record       the settings and the saved state of an import
-service      starts, lists, cancels and resumes this node's imports
-source       a bucket of another server as the source of the engine
-writer       stores one version with the source's time, ETag and parts
+context        the parts of a node that imports use
+destination    a bucket of this cluster as the destination of the engine
+differences    names the properties of an object that the import has changed
+folder_job     runs the import of a folder or a disk
+folder_source  a folder as the source of the engine
+job            runs one import, bucket by bucket
+operations     the admin operations
+outage         waits while the source is down
+plan           decides which versions of a key to copy
+probe          checks the source before an import starts
+record         the settings and the saved state of an import
+service        starts, lists, cancels and resumes this node's imports
+source         a bucket of another server as the source of the engine
+writer         stores one version with the source's time, ETag and parts
 """

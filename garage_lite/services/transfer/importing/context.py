@@ -11,9 +11,12 @@ from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.privileged.client import PrivilegedClient
 
 CREDENTIALS: Final = "credentials"
 """The name of the job file with the source's credentials. It exists while an import runs."""
+NO_SERVICE: Final = PrivilegedClient("/dev/null")
+"""For a node that is no appliance. It refuses every request as `absent`."""
 
 
 class ImportContext(NamedTuple):
@@ -26,3 +29,4 @@ class ImportContext(NamedTuple):
     files: Files
     directory: str
     """Where the jobs are saved."""
+    privileged: PrivilegedClient = NO_SERVICE

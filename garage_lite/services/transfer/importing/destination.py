@@ -66,7 +66,7 @@ T = TypeVar("T")
 SAME_CONTENT: Final = with_code(
     "The same content was already here, and keeps its own time and metadata.", "import.same_content"
 )
-_CONFLICT: Final = (
+CONFLICT: Final = (
     "A different object was written here or came from another source. It was kept. To replace it,"
     " import again with --overwrite."
 )
@@ -196,7 +196,7 @@ class LocalDestination:
                 if len(wanted) == 1 and has_same_content(wanted[0], found[0]):
                     transfer.note(SAME_CONTENT)
                     return None
-                raise ObjectConflict(_CONFLICT)
+                raise ObjectConflict(CONFLICT)
             await self._check_null_version(key)
         is_changed = False
         if self._options.recheck:
@@ -219,7 +219,7 @@ class LocalDestination:
         if self._bucket().versioning.value == Versioning.SUSPENDED:
             null = await self._version(key, NULL_VERSION_ID)
             if null is not None and null.has_data and not self._is_imported(null):
-                raise ObjectConflict(_CONFLICT)
+                raise ObjectConflict(CONFLICT)
 
     async def _copy_missing(
         self,

@@ -10,6 +10,7 @@ import contextlib
 import logging
 import re
 import shlex
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -34,6 +35,7 @@ from garage_lite.services.transfer.engine.interfaces import (
     FatalError,
     TemporaryError,
     TransferError,
+    TransferSource,
 )
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
 from garage_lite.services.transfer.importing.context import ImportContext
@@ -83,7 +85,108 @@ def _step_errors() -> Iterator[None]:
         raise FatalError(error.message) from error
 
 
-class ImportJob:
+class ImportSteps(ABC):
+    """What the imports of all kinds of sources share."""
+
+    def __init__(self, context: ImportContext, record: ImportRecord, *, is_resumed: bool) -> None:
+        self._context = context
+        self._record = record
+        self._report = record.report
+        self._is_resumed = is_resumed
+        self._backoff = _RESUMED_BACKOFF if is_resumed else _OUTAGE_BACKOFF
+        self.outage = SourceOutage(record.report)
+
+    @abstractmethod
+    async def run(self) -> None: ...
+
+    @abstractmethod
+    async def _import_once(self, bucket: BucketRecord) -> None: ...
+
+    async def _probe(self, bucket: str | None) -> None:
+        """Raise RemoteError during an outage that is worth waiting for. A folder has none."""
+        return
+
+    async def _persist(
+        self, step: Callable[[], Awaitable[None]], bucket: str | None = None
+    ) -> None:
+        """Repeat a step after each outage of the source. Repeat it after other temporary errors
+        for as long as it copies something in between."""
+        failures, is_repeated, probe = 0, False, partial(self._probe, bucket)
+        while True:
+            copied = self._report.sum().copied
+            try:
+                with _step_errors():
+                    await step()
+            except TransferError as error:
+                if await self.outage.wait(probe):
+                    continue
+                failures = 1 if self._report.sum().copied > copied else failures + 1
+                if not isinstance(error, TemporaryError):
+                    if not is_repeated and may_pass(error):  # An outage may just have ended.
+                        is_repeated = True
+                        continue
+                    raise
+                if (pause := self._backoff.pause_s(failures)) is None:
+                    self._report.mark_retryable()
+                    raise
+                self._report.retrying = str(error)
+                log.warning("The import continues in %g s: %s", pause, error)
+                await asyncio.sleep(pause)
+            else:
+                has_failed = bucket is not None and self._report.counts(bucket).failed
+                if not (has_failed and await self.outage.wait(probe)):
+                    self._report.retrying = None
+                    return
+
+    async def _import(self, bucket: BucketRecord) -> None:
+        """Raises TemporaryError, which would stop the other buckets too."""
+        bucket.state = JobState.RUNNING
+        try:
+            await self._persist(partial(self._import_once, bucket), bucket.name)
+            bucket.state = JobState.FINISHED
+        except TransferError as error:
+            bucket.state, bucket.error = JobState.FAILED, str(error)
+            if isinstance(error, TemporaryError):
+                raise
+
+    async def _local_bucket(self, name: str, *, with_bin: bool = False) -> BucketId:
+        access = self._context.access
+        await access.catalog.fetch_latest()
+        try:
+            return access.catalog.resolve(name).id
+        except errors.NoSuchBucket:
+            return await access.buckets.create(global_alias=name, imported=True, with_bin=with_bin)
+
+    def _target(self, origin: str) -> WriteTarget:
+        context = self._context
+        return WriteTarget(
+            context.storage,
+            context.objects,
+            context.uploads,
+            initiator=f"import-{context.storage.node.hex()[:16]}",
+            source_id=blake2b(origin.encode(), digest_size=6).hexdigest(),
+            enforce_etags=not self._record.options.ignore_etags,
+            large_streams=asyncio.Semaphore(LARGE_STREAMS_MAX),
+        )
+
+    async def _copy_in_passes(
+        self, source: TransferSource, destination: LocalDestination, name: str, options: RunOptions
+    ) -> None:
+        report = self._report
+        for _ in range(_PASSES_MAX):
+            # Every pass finds these objects again.
+            report.notes = [
+                n
+                for n in report.notes
+                if n.bucket != name or code_of(received(n.message)) != SAME_CONTENT.code
+            ]
+            if not await copy_bucket(source, destination, report, name, options):
+                return
+
+
+class ImportJob(ImportSteps):
+    """The import from an S3 server."""
+
     def __init__(
         self,
         context: ImportContext,
@@ -92,12 +195,8 @@ class ImportJob:
         *,
         is_resumed: bool,
     ) -> None:
-        self._context = context
-        self._record = record
-        self._report = record.report
+        super().__init__(context, record, is_resumed=is_resumed)
         self._access = access
-        self._is_resumed = is_resumed
-        self._backoff = _RESUMED_BACKOFF if is_resumed else _OUTAGE_BACKOFF
         endpoint, clock = endpoint_of(access), context.storage.clock
         self._clients = Clients(
             S3Client(endpoint, clock, backoff=_LISTING_BACKOFF),
@@ -105,7 +204,6 @@ class ImportJob:
         )
         self._probing = S3Client(endpoint, clock, backoff=_OBJECT_BACKOFF, page_keys=1)
         self._garage: GarageTakeover | None = None
-        self.outage = SourceOutage(record.report)
 
     async def run(self) -> None:
         """Import the buckets that are not done. Raises TransferError if any could not be."""
@@ -163,49 +261,6 @@ class ImportJob:
         if self._garage is not None:
             await self._garage.admin.key_ids()
 
-    async def _persist(
-        self, step: Callable[[], Awaitable[None]], bucket: str | None = None
-    ) -> None:
-        """Repeat a step after each outage of the source. Repeat it after other temporary errors
-        for as long as it copies something in between."""
-        failures, is_repeated, probe = 0, False, partial(self._probe, bucket)
-        while True:
-            copied = self._report.sum().copied
-            try:
-                with _step_errors():
-                    await step()
-            except TransferError as error:
-                if await self.outage.wait(probe):
-                    continue
-                failures = 1 if self._report.sum().copied > copied else failures + 1
-                if not isinstance(error, TemporaryError):
-                    if not is_repeated and may_pass(error):  # An outage may just have ended.
-                        is_repeated = True
-                        continue
-                    raise
-                if (pause := self._backoff.pause_s(failures)) is None:
-                    self._report.mark_retryable()
-                    raise
-                self._report.retrying = str(error)
-                log.warning("The import continues in %g s: %s", pause, error)
-                await asyncio.sleep(pause)
-            else:
-                has_failed = bucket is not None and self._report.counts(bucket).failed
-                if not (has_failed and await self.outage.wait(probe)):
-                    self._report.retrying = None
-                    return
-
-    async def _import(self, bucket: BucketRecord) -> None:
-        """Raises TemporaryError, which would stop the other buckets too."""
-        bucket.state = JobState.RUNNING
-        try:
-            await self._persist(partial(self._import_once, bucket), bucket.name)
-            bucket.state = JobState.FINISHED
-        except TransferError as error:
-            bucket.state, bucket.error = JobState.FAILED, str(error)
-            if isinstance(error, TemporaryError):
-                raise
-
     async def _import_once(self, bucket: BucketRecord) -> None:
         context, name = self._context, bucket.name
         is_versioned = await self._is_versioned(name)
@@ -258,14 +313,6 @@ class ImportJob:
             return None
         return _VERSIONED.search(body or b"") is not None
 
-    async def _local_bucket(self, name: str) -> BucketId:
-        access = self._context.access
-        await access.catalog.fetch_latest()
-        try:
-            return access.catalog.resolve(name).id
-        except errors.NoSuchBucket:
-            return await access.buckets.create(global_alias=name, imported=True)
-
     async def _enable_versioning(self, bucket_id: BucketId) -> None:
         access = self._context.access
         versioning = access.catalog.bucket_by_id(bucket_id).versioning.value
@@ -276,30 +323,12 @@ class ImportJob:
 
     async def _copy(self, name: str, bucket_id: BucketId, options: ImportOptions) -> None:
         context = self._context
-        origin = f"{self._clients.objects.endpoint.host}/{name}"
-        target = WriteTarget(
-            context.storage,
-            context.objects,
-            context.uploads,
-            initiator=f"import-{context.storage.node.hex()[:16]}",
-            source_id=blake2b(origin.encode(), digest_size=6).hexdigest(),
-            enforce_etags=not options.ignore_etags,
-            large_streams=asyncio.Semaphore(LARGE_STREAMS_MAX),
-        )
+        target = self._target(f"{self._clients.objects.endpoint.host}/{name}")
         await abort_leftovers(context.uploads, bucket_id, target.initiator)
         catalog = context.access.catalog
         destination = LocalDestination(target, catalog, bucket_id, options, self._report)
         source = self._source(name, options.versions)
-        report = self._report
-        for _ in range(_PASSES_MAX):
-            # Every pass finds these objects again.
-            report.notes = [
-                n
-                for n in report.notes
-                if n.bucket != name or code_of(received(n.message)) != SAME_CONTENT.code
-            ]
-            if not await copy_bucket(source, destination, report, name, RunOptions()):
-                return
+        await self._copy_in_passes(source, destination, name, RunOptions())
 
 
 def _has_key(catalog: CatalogCache, bucket_id: BucketId) -> bool:

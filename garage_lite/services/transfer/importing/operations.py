@@ -1,4 +1,4 @@
-"""The operations that import buckets from another S3 server. An import belongs to the node that
+"""The operations that import buckets, a folder or a disk. An import belongs to the node that
 received the request. No response contains the source's credentials."""
 
 from __future__ import annotations
@@ -6,29 +6,38 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
+from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.privileged.protocol import Refused, Volume
+from garage_lite.services.transfer.importing.context import NO_SERVICE
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
 
 if TYPE_CHECKING:
+    from garage_lite.privileged.client import PrivilegedClient
     from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
     from garage_lite.services.transfer.importing.service import Imports
     from garage_lite.web.admin.api.imports import (
         CancelImportRequest,
         GetImportParameters,
+        ImportDisk,
         ImportReport,
         ImportSettingNote,
         ImportSummary,
+        ListImportDisksResponse,
         ListImportSourceBucketsRequest,
         ListImportSourceBucketsResponse,
+        StartFolderImportRequest,
         StartImportRequest,
     )
 
 IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
+PRIVILEGED: Final[ServiceKey[PrivilegedClient]] = ServiceKey()
 
 
 @changes(ops.ListImportSourceBuckets, password=False, refresh=False)
@@ -53,6 +62,50 @@ async def start_import(context: AdminContext, request: StartImportRequest) -> Im
     )
     service = await context.services.require(IMPORTS).get()
     return _import_json(service, await service.start(access, buckets, options))
+
+
+@reads(ops.ListImportDisks, refresh=False)
+async def list_import_disks(context: AdminContext, request: None) -> ListImportDisksResponse:
+    return {"disks": await _disks(context)}
+
+
+@changes(ops.StartFolderImport, password=False)
+async def start_folder_import(
+    context: AdminContext, request: StartFolderImportRequest
+) -> ImportReport:
+    from garage_lite.services.transfer.importing.record import FolderAccess, ImportOptions
+
+    if reader := request.get("reader"):
+        name, access = reader["name"], FolderAccess(reader["origin"], secret=reader["secret"])
+    else:
+        names = {disk["id"]: disk["name"] for disk in await _disks(context) or ()}
+        if (id := request.get("disk") or "") not in names:
+            raise InvalidArgument(coded("import.no_disk", "That disk is unplugged or in use."))
+        name, access = names[id], FolderAccess(id, volume=id)
+    options = ImportOptions(
+        overwrite=bool(request.get("overwrite")), recheck=bool(request.get("recheck"))
+    )
+    service = await context.services.require(IMPORTS).get()
+    record = await service.start_folder(name, access, trim(request["bucket"]), options)
+    return _import_json(service, record)
+
+
+async def _disks(context: AdminContext) -> list[ImportDisk] | None:
+    try:
+        found = await (context.services.find(PRIVILEGED) or NO_SERVICE).call("list_import_volumes")
+    except Refused as refused:
+        if refused.code != "absent":
+            raise
+        return None
+    return [
+        {
+            "id": each.id,
+            "name": ", ".join(filter(None, (each.label, each.model))) or each.name,
+            "size": each.size,
+            "fileSystem": each.file_system,
+        }
+        for each in (Volume(**fields) for fields in found)
+    ]
 
 
 @reads(ops.ListImports, refresh=False)

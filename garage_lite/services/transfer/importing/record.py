@@ -50,6 +50,25 @@ class Credentials:
     access: SourceAccess
 
 
+@dataclass(frozen=True, slots=True)
+class FolderAccess:
+    """How to reach a folder: by its reader's secret, or by the id of a disk's volume."""
+
+    origin: str
+    prefix: str = ""
+    """Empty, or the folder in the bucket with a final slash."""
+    secret: str = field(default="", repr=False, compare=False)
+    volume: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class FolderCredentials:
+    """Saved in place of `Credentials`. An older release can't read it, and ends the import."""
+
+    id: str
+    folder: FolderAccess
+
+
 @stored("state")
 @dataclass(slots=True)
 class BucketRecord:

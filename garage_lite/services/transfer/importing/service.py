@@ -11,21 +11,34 @@ import contextlib
 import logging
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
+from dataclasses import replace
 from typing import Final
 
-from garage_lite.core.errors import InvalidArgument, NodeStopping, NotAllowedHere, StorageFailed
+from garage_lite.core.errors import (
+    InvalidArgument,
+    NodeStopping,
+    NoSuchBucket,
+    NotAllowedHere,
+    StorageFailed,
+)
+from garage_lite.core.store.catalog.names import check_bucket_name
+from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.services.transfer.engine.interfaces import TransferError
 from garage_lite.services.transfer.engine.report import Counts, Estimate, Report
 from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
+from garage_lite.services.transfer.importing.folder_job import FolderImport, release
+from garage_lite.services.transfer.importing.folder_source import FolderSource
 from garage_lite.services.transfer.importing.job import ImportJob
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
     BucketRecord,
     Credentials,
+    FolderAccess,
+    FolderCredentials,
     ImportOptions,
     ImportRecord,
     SourceAccess,
@@ -49,6 +62,9 @@ class Imports:
         self._context = context
         files = JobFiles(context.files, context.directory)
         self._store, self._credentials = JobStore(ImportRecord, files), JobStore(Credentials, files)
+        self._folders = JobStore(FolderCredentials, files)
+        self._folder: FolderAccess | None = None
+        """The source of the latest import, if that is a folder."""
         self._changing = asyncio.Lock()
         self._job: Job | None = None
         self._outage: SourceOutage | None = None
@@ -65,14 +81,18 @@ class Imports:
             for name, error in self._store.damaged.items():
                 if name != CREDENTIALS:
                     log.error("The saved import %s is ignored, because %s", name, error)
-            saved = None
+            saved: dict[str, SourceAccess | FolderAccess] = {}
             with contextlib.suppress(ValueError):  # Damaged credentials count as not saved.
-                saved = await self._credentials.read(CREDENTIALS)
+                if remote := await self._credentials.read(CREDENTIALS):
+                    saved[remote.id] = remote.access
+            with contextlib.suppress(ValueError):
+                if local := await self._folders.read(CREDENTIALS):
+                    saved[local.id] = local.folder
             resumed = None
             for record in self._store.running():
                 self._store.add(record.id, record)
-                if saved is not None and saved.id == record.id:
-                    resumed = record, saved.access
+                if record.id in saved:
+                    resumed = record, saved[record.id]
                 else:
                     error_text = "The node stopped, and the source's credentials were not saved."
                     record.end(JobState.FAILED, context.storage.clock.now_ms(), error_text)
@@ -127,12 +147,40 @@ class Imports:
         # Shielded, so that a caller who disconnects leaves no credentials without a job.
         return await asyncio.shield(self._begin(record, access))
 
-    async def _begin(self, record: ImportRecord, access: SourceAccess) -> ImportRecord:
+    async def start_folder(
+        self, name: str, access: FolderAccess, destination: str, options: ImportOptions
+    ) -> ImportRecord:
+        """Like `start`. `name` is for the report, and `destination` is BUCKET or BUCKET/FOLDER."""
+        bucket, *folders = [each for each in destination.split("/") if each] or [""]
+        if {".", ".."} & {*folders}:
+            raise InvalidArgument(coded("import.dots", "A folder's name can't be one or two dots."))
+        access = replace(access, prefix="".join(f"{each}/" for each in folders))
+        try:
+            self._context.access.catalog.resolve(bucket)
+        except NoSuchBucket:
+            check_bucket_name(bucket)
+        if not access.volume:
+            try:
+                with contextlib.closing(FolderSource(access.secret)) as source:
+                    await source.check()
+            except TransferError as error:
+                raise InvalidArgument(str(error)) from error
+        storage = self._context.storage
+        id, now_ms = storage.entropy.token(8).hex(), storage.clock.now_ms()
+        record = ImportRecord(id, name, "", options, False, [BucketRecord(bucket)], now_ms)
+        running = await asyncio.shield(self._begin(record, access))
+        if self._folder is not None and self._folder.secret != access.secret:
+            await release(self._context, access)  # The same import already has a reader.
+        return running
+
+    async def _begin(
+        self, record: ImportRecord, access: SourceAccess | FolderAccess
+    ) -> ImportRecord:
         async with self._changing:
             if self._is_stopped:
                 raise NodeStopping
             for running in self._store.running():
-                if running.has_settings_of(record):
+                if running.has_settings_of(record) and self._folder in (None, access):
                     return running
                 raise NotAllowedHere(
                     f"This node is already importing from {running.url}. Wait for that import to"
@@ -142,16 +190,26 @@ class Imports:
             await self._store.clean()
             with _file_errors():
                 await self._store.save(record.id, record)
-                await self._credentials.save(CREDENTIALS, Credentials(record.id, access))
+                if isinstance(access, FolderAccess):
+                    await self._folders.save(CREDENTIALS, FolderCredentials(record.id, access))
+                else:
+                    await self._credentials.save(CREDENTIALS, Credentials(record.id, access))
             log.info(
                 "Importing %s from %s", format_count(len(record.buckets), "bucket"), record.url
             )
             self._launch(record, access, is_resumed=False)
             return record
 
-    def _launch(self, record: ImportRecord, access: SourceAccess, *, is_resumed: bool) -> None:
+    def _launch(
+        self, record: ImportRecord, access: SourceAccess | FolderAccess, *, is_resumed: bool
+    ) -> None:
         estimate, clock = Estimate(), self._context.storage.clock
-        work = ImportJob(self._context, record, access, is_resumed=is_resumed)
+        self._folder = access if isinstance(access, FolderAccess) else None
+        work = (
+            FolderImport(self._context, record, access, is_resumed=is_resumed)
+            if isinstance(access, FolderAccess)
+            else ImportJob(self._context, record, access, is_resumed=is_resumed)
+        )
         self._outage = work.outage
         self._store.add(record.id, record)
 
@@ -173,6 +231,8 @@ class Imports:
 
     async def _finish(self, state: JobState, message: str | None) -> None:
         async with self._changing:
+            if self._folder is not None:
+                await release(self._context, self._folder)
             # Users see the final state only when the credentials are gone.
             ended = deepcopy(self.records[0])
             ended.end(state, self._context.storage.clock.now_ms(), message)

@@ -126,7 +126,7 @@ class ImportSummary(TypedDict):
     id: str
     """Import ID"""
     url: str
-    """Address of the source's S3 API"""
+    """Address of the source's S3 API, or the name of the folder or the disk"""
     garageAdminUrl: str | None
     """Address of Garage's Admin API"""
     allBuckets: bool
@@ -186,3 +186,49 @@ class CancelImportRequest(TypedDict):
 
     id: str
     """Import ID"""
+
+
+class ImportDisk(TypedDict):
+    """Garage Lite: a file system on a USB disk that the machine does not use"""
+
+    id: str
+    """Its ID, which is the same on every machine"""
+    name: str
+    """Its label and the disk's model"""
+    size: Count
+    """Size in bytes"""
+    fileSystem: str
+    """Such as ext4, ntfs or exfat"""
+
+
+class ListImportDisksResponse(TypedDict):
+    """Garage Lite: the disks that can be imported"""
+
+    disks: list[ImportDisk] | None
+    """Null if the node has no privileged service to mount them"""
+
+
+class ImportReader(TypedDict):
+    """Garage Lite: the process that `garage-lite import FOLDER` starts on the node's machine"""
+
+    secret: str
+    """The secret with which the node reaches it"""
+    name: str
+    """The source's name in the report. The node never opens it"""
+    origin: str
+    """Identifies the source. An import replaces only files that came from the same one"""
+
+
+class StartFolderImportRequest(TypedDict):
+    """Garage Lite: what to import; either `disk` or `reader`"""
+
+    bucket: str
+    """The destination, as `BUCKET` or `BUCKET/FOLDER`. A missing bucket is created"""
+    disk: NotRequired[str | None]
+    """An ID from ListImportDisks"""
+    reader: NotRequired[ImportReader | None]
+    """The process that reads a folder"""
+    overwrite: NotRequired[bool | None]
+    """Replace objects that were not imported from this source"""
+    recheck: NotRequired[bool | None]
+    """Compare the content of files whose size and date are unchanged"""

@@ -127,6 +127,13 @@ StartImport: Operation[imports.StartImportRequest, imports.ImportReport]
 
 Garage Lite only. An import belongs to the node that started it.
 """
+ListImportDisks: Operation[None, imports.ListImportDisksResponse]
+"""Garage Lite: list the USB disks that this node can import"""
+StartFolderImport: Operation[imports.StartFolderImportRequest, imports.ImportReport]
+"""Start an import from a USB disk, or from the folder of `garage-lite import FOLDER`
+
+Garage Lite only. A request can't name a path.
+"""
 ListImports: Operation[None, list[imports.ImportSummary]]
 """List the running and recent imports, newest first
 

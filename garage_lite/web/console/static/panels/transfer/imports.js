@@ -1,10 +1,11 @@
 // This node's imports: the progress of the running one, and the reports of the others.
-import { change, read, useQuery } from "../../api.js";
+import { change, errorText, read, useQuery } from "../../api.js";
 import { Job, POLL_SECONDS, useJobs } from "../../parts/job.js";
 import { PagedList } from "../../parts/list.js";
 import { QueryResult, Tag } from "../../parts/status.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { DiskDialog } from "./disk-dialog.js";
 import { ImportDialog } from "./import-dialog.js";
 import { Findings, progressOf, reportText, Totals } from "./progress.js";
 
@@ -16,10 +17,19 @@ export function Imports() {
   const [starting, setStarting] = useState(false);
   return html`<section class="card stack"><div><h2>${t("transfer.imports")}</h2><p class="hint">${t("transfer.imports_hint")}</p></div>
     <${QueryResult} result=${result}>${(jobs) => html`
-      ${!jobs.some((job) => job.state === "running") && html`<div key="start">
-        <button class="button primary" onClick=${() => setStarting(true)}>${t("transfer.import_new")}</button></div>`}
+      ${!jobs.some((job) => job.state === "running") && html`<div key="start" class="row">
+        <button class="button primary" onClick=${() => setStarting(true)}>${t("transfer.import_new")}</button>
+        <${DiskOffer} started=${result.reload} /></div>`}
       ${jobs.map((job, index) => html`<${Import} key=${job.id} job=${job} isLatest=${index === 0} reload=${result.reload} />`)}`}<//>
     ${starting && html`<${ImportDialog} close=${() => setStarting(false)} started=${result.reload} />`}</section>`;
+}
+
+function DiskOffer({ started }) {
+  const [isOpen, setOpen] = useState(false);
+  const { data, error } = useQuery(() => read("ListImportDisks"), []);
+  if (!data?.disks) return error && html`<p class="error">${errorText(error)}</p>`;
+  return html`<button class="button" onClick=${() => setOpen(true)}>${t("transfer.disk_new")}</button>
+    ${isOpen && html`<${DiskDialog} close=${() => setOpen(false)} started=${started} />`}`;
 }
 
 function State({ state, complete }) {
@@ -34,7 +44,7 @@ function Import({ job, isLatest, reload }) {
   const stop = () => change("CancelImport", { id: job.id }).then(reload);
   const toggle = html`<button class="button small" aria-expanded=${isOpen} onClick=${() => setToggled(!isOpen)}>${t(isOpen ? "transfer.hide_report" : "transfer.show_report")}</button>`;
   return html`<article class="stack transfer">
-    <div class="spread"><div><h3 class="mono">${job.url}</h3><p class="soft small-text">${dateTime(job.startedAt)}</p></div><${State} ...${job} /></div>
+    <div class="spread"><div><h3 class="mono">${sanitizeName(job.url)}</h3><p class="soft small-text">${dateTime(job.startedAt)}</p></div><${State} ...${job} /></div>
     ${!isRunning && html`<${Totals} counts=${job.counts} />`}
     <${Job} progress=${isRunning && progressOf(job)} error=${job.error && reportText(job.error)} actions=${toggle}
       cancel=${isRunning && { label: t("transfer.stop"), question: t("transfer.stop_hint"), run: stop }}>

@@ -1,0 +1,135 @@
+"""Imports real file systems on loop devices. `mount` stands in for systemd, and exFAT uses FUSE."""
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+
+from garage_lite.privileged.commands import LocalSystem
+from garage_lite.services.transfer.importing.record import FolderAccess
+from garage_lite.services.transfer.importing.service import Imports
+from tests.durability.small_disk import small_disk
+from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
+from tests.requirements import require_programs, require_root
+from tests.services.transfer.importing.folders import (
+    before_reading,
+    failures,
+    importing_node,  # noqa: F401
+    write_files,
+)
+
+KINDS = {
+    "ext4": (["mkfs.ext4", "-q"], "ext4"),
+    "ntfs": (["mkntfs", "-qFf"], "ntfs-3g"),
+    "exfat": (["mkfs.exfat"], "exfat-fuse"),
+}
+FILES = {f"Été/{number}.jpg": os.urandom(70_000) for number in range(8)}
+
+
+def system(*words):
+    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+
+
+class LoopBox(SimBox):
+    def __init__(self, kind, device):
+        super().__init__(SimDisk("sda", file_system=kind, uuid="12AB-34CD"))
+        self.device, self.mount = device, ("mount", "-t", KINDS[kind][1], device)
+
+    def run(self, *words, **options):
+        if words[0] == "blockdev":
+            system(*words[:2], self.device)
+        elif words[0] == "systemd-mount":
+            os.makedirs(words[-1], exist_ok=True)
+            system(*self.mount, words[-3], words[-1])
+        elif words[:2] == ("systemctl", "stop"):
+            system("umount", "--lazy", self.disks["sda"].mounted)
+        return super().run(*words, **options)
+
+    def read_start(self, device, length):
+        return LocalSystem().read_start(self.device, length)
+
+
+@contextlib.asynccontextmanager
+async def plugged_in(site, kind, *, ejected=True):
+    require_root("mount a disk")
+    require_programs("mkntfs", "mkfs.exfat", "mount.exfat-fuse")
+    image, top = site.folder.with_name("image"), site.folder
+    image.write_bytes(bytes(32 << 20))
+    system(*KINDS[kind][0], image)
+    with contextlib.ExitStack() as stack:
+        box = LoopBox(kind, system("losetup", "-f", "--show", image))
+        stack.callback(system, "losetup", "-d", box.device)
+        stack.callback(system, "blockdev", "--setrw", box.device)
+        system(*box.mount, top)
+        write_files(top, FILES)
+        (top / "empty").mkdir()
+        os.utime(top / "Été/0.jpg", (1, 1_234_567_890))
+        if not ejected:
+            system("mount", "-o", "remount,ro", top)
+            system("mount", "-o", "remount,rw", top)
+            with (top / "orphan").open("wb"):
+                (top / "orphan").unlink()
+                system("sync", "-f", top)
+                pulled = image.read_bytes()
+        system("umount", top)
+        if not ejected:
+            await asyncio.to_thread(Path(box.device).write_bytes, pulled)
+        system("sync", box.device)
+        service = SimPrivilegedService(site.socket, box, {0}, mounts=str(top), idle=300)
+        stack.callback(service.end)
+        (volume,) = await site.context.privileged.call("list_import_volumes")
+        yield image, box, FolderAccess(volume["id"], volume=volume["id"])
+        assert not any(map(os.path.ismount, top.iterdir()))
+        assert system("blockdev", "--getro", box.device) == "0"
+
+
+@pytest.mark.parametrize(("kind", "ejected"), [*((kind, True) for kind in KINDS), ("ext4", False)])
+async def test_a_disk_is_copied_and_no_byte_of_it_changes(site, kind, ejected):
+    async with plugged_in(site, kind, ejected=ejected) as (image, _, access):
+        before = hashlib.sha256(image.read_bytes()).digest()
+        for copied in (len(FILES) + 1, 0):
+            await site.start(access)
+            record = await site.ended()
+            assert record.is_complete and record.report.sum().copied == copied, record
+        assert bool(record.buckets[0].notes) != ejected
+    assert hashlib.sha256(image.read_bytes()).digest() == before
+    assert {key: (await site.read(key)).body for key in FILES} == FILES
+    assert float((await site.read("Été/0.jpg")).headers["x-amz-meta-mtime"]) == 1_234_567_890
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_an_unplugged_disk_is_not_complete(site, kind, monkeypatch):
+    async with plugged_in(site, kind) as (image, box, access):
+
+        def unplug(*_):
+            os.truncate(image, 0)
+            system("losetup", "--set-capacity", box.device)
+
+        before_reading(monkeypatch, unplug)
+        await site.start(access)
+        assert (await site.ended()).error.code == "import.unplugged"
+
+
+async def test_the_disk_is_mounted_again_after_a_reboot(site, monkeypatch):
+    async with plugged_in(site, "ext4") as (_, _, access):
+        has_begun, goes_on = threading.Event(), threading.Event()
+        before_reading(monkeypatch, lambda *_: has_begun.set() or goes_on.wait())
+        await site.start(access)
+        await asyncio.to_thread(has_begun.wait)
+        await site.imports.stop()
+        goes_on.set()
+        await site.context.privileged.call("close_import", volume=access.volume)
+        site.imports = await Imports.load(site.context)
+        record = await site.ended()
+        assert record.is_complete and record.report.sum().done == len(FILES) + 1
+
+
+async def test_a_mount_inside_the_folder_is_left_out(site):
+    with small_disk(site.folder / "other", 1) as other:
+        write_files(other, {"file": b"x"})
+        assert failures(await site.run())["other/"].code == "import.mount"
