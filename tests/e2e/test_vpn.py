@@ -176,3 +176,10 @@ def test_what_is_set_up_at_home_works_through_the_vpn(world, tmp_path):
     assert link["reach"] == "vpn" and link["url"].startswith(f"http://{OWN_NAME}:3900/")
     fetch = ("curl", "-sS", "--noproxy", "*", "--connect-to", f"::{vpn}:", link["url"])
     assert run_on(phone, *fetch) == "hello"
+
+    key = call(page, "/api/drives", body={"name": "Laptop"})
+    drive = call(page, f"/api/drives/address?key={key['accessKeyId']}")
+    assert [each["reach"] for each in (drive, *drive["others"])] == ["vpn", "home"]
+    login = ("--digest", "-u", f"{key['accessKeyId']}:{key['secretAccessKey']}")
+    note = f"{drive['url']}note.txt"
+    assert run_on(phone, "curl", "-sS", "--noproxy", "*", *login, note) == "hello"
