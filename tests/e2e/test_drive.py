@@ -96,13 +96,13 @@ def test_system_files_are_hidden_and_go_with_their_folder(page, node):
     dialog.get_by_role("button", name="Delete").click()
     expect(dialog).to_have_count(0)
     with closing(boto_for(node, mac.ask("POST", "/api/drives", {"name": "Mac"}))) as s3:
-        assert s3.list_objects_v2(Bucket="mac-private")["KeyCount"] == 0
-        shows("deleted?search=.DS_Store", ".DS_Store")
+        assert s3.list_objects_v2(Bucket="mac-private")["KeyCount"] == 1
+        shows("deleted?search=Thumbs.db", "Thumbs.db")
         shows("deleted", "Docs")
         page.get_by_role("button", name="Restore", exact=True).click()
         expect(page.get_by_text("No deleted files")).to_be_visible()
         listed = s3.list_objects_v2(Bucket="mac-private")["Contents"]
-        assert [each["Key"] for each in listed] == keys[1:3]
+        assert [each["Key"] for each in listed] == keys[:3]
 
 
 TEXTS = {"x": "File deleted", "m": "File moved elsewhere", "r": "Replaced by the next version"}

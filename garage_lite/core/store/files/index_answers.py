@@ -8,8 +8,6 @@
 A query covers the keys below its prefixes, which are sorted and disjoint. The coordinator has
 checked that the reader may list all of them. Replicas that have the same versions give the same
 answer. Each file or folder in an answer has been compared with this replica's object rows.
-
-Older nodes neither send nor read the field for system files.
 """
 
 from __future__ import annotations

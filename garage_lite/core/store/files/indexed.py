@@ -36,8 +36,6 @@ async def indexed_stretch(
     ):
         return None
     lists = [[_ranked(*entry) for entry in each[0]] for each in answers.each]
-    if any(view.hides(entry.key) for entries in lists for entry in entries):
-        return None  # An older replica hides nothing.
     left_out = [found - len(entries) for entries, found, *_ in answers.each]
     if any(more and not entries for entries, more in zip(lists, left_out, strict=True)):
         return None
@@ -85,16 +83,8 @@ async def indexed_bin(
 ) -> BinStretch | None:
     """Return the stretch of the bin that follows the key `last`, if a quorum agrees on it."""
     within = view.within and view.within.text
-    query = [
-        BIN,
-        prefixes,
-        last,
-        view.folder,
-        view.search.query,
-        within,
-        after_rank,
-        view.hides_system,
-    ]
+    query = [BIN, prefixes, last, view.folder, view.search.query, within, after_rank]
+    query.append(view.hides_system)
     answers = listing.index and await listing.index.ask(bucket, query, build=True)
     if not answers or len(answers.each) > 1:
         return None
@@ -103,8 +93,6 @@ async def indexed_bin(
         [RankedRow(rank, name, Row(Deletion.parse(text), *row)) for rank, name, text, *row in some]
         for some in (rows, parts)
     )
-    if any(view.hides(each.row.path) for each in rows):
-        return None  # An older replica hides nothing.
     following = None if key is None else DeletedPosition(VersionListMarker(key, None))
     return BinStretch(rows, found, parts, unfinished, answers.read, following)
 

@@ -209,13 +209,8 @@ async def test_a_search_starts_again_if_its_index_is_gone(w):
     assert isinstance(first.next, bytes) and (second.has_restarted, second.found) == (True, 12)
 
 
-@pytest.mark.parametrize("source", ["scan", "index", "older index"])
+@pytest.mark.parametrize("source", ["scan", "index"])
 async def test_system_files_are_neither_listed_nor_counted(w, source, monkeypatch):
-    if source == "older index":
-        ask, fields = w.index.ask, {index_answers.ENTRIES: 10, index_answers.BIN: 7}
-        monkeypatch.setattr(
-            w.index, "ask", lambda b, q, build: ask(b, q[: fields[q[0]]], build=build)
-        )
     monkeypatch.setattr(index_answers, "CHUNK_ROWS", 3)
     keys = b"a a._b b ._a THUMBS.DB ._d/a ._d/._a empty/ empty/.DS_Store only/._a only/._b".split()
     for key in keys:

@@ -19,15 +19,11 @@ function rangeOf(entries, ...ends) {
 }
 
 /**
- * Keep the selection of a list: {entries, total, reading, hasHidden}, as `useFolder` returns it.
+ * Keep the selection of a list: {entries, total, reading}, as `useFolder` returns it.
  * `scope` says what is listed, such as {folder, search}. A new scope starts with nothing selected.
  * `isNested` says that an entry can be inside another.
  */
-export function useSelection(
-  { entries = [], total = 0, reading, hasHidden },
-  scope,
-  isNested = false,
-) {
+export function useSelection({ entries = [], total = 0, reading }, scope, isNested = false) {
   const id = JSON.stringify(scope);
   const [stored, store] = useState({ ...NOTHING, id });
   const state = stored.id === id ? stored : { ...NOTHING, id };
@@ -58,8 +54,6 @@ export function useSelection(
     total > Math.min(loaded.length, NAMED_MAX)
       ? store({ ...NOTHING, id, isAll: true })
       : set(loaded, true);
-  // A whole folder is selected with its system files, whose names are not known here.
-  const isWhole = hasHidden && !isNested && !recent.length && count === total && loaded.every(has);
   return {
     count,
     total,
@@ -93,8 +87,8 @@ export function useSelection(
     },
     /** Return {keys}, with `everything` instead if entries that are not loaded are selected. */
     value: () =>
-      isAll || (isWhole && count > 0)
-        ? { keys: [], everything: { ...scope, except: isAll ? [...keys] : [], count } }
+      isAll
+        ? { keys: [], everything: { ...scope, except: [...keys], count } }
         : { keys: [...keys] },
   };
 }
