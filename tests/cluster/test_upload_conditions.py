@@ -26,6 +26,7 @@ def home(request, tmp_path_factory):
     for node in cluster.nodes:
         if request.param in ("consistent", "degraded"):
             node.extra_settings = f'consistency_mode = "{request.param}"\n'
+            node.configure()
         elif node is not first:
             node.tree = shared_tree(request.param, tmp_path_factory)
     try:
