@@ -1,7 +1,7 @@
-"""One table of policies, ranges and conditions, with the same outcome in all four front ends.
+"""One table of policies, ranges and conditions, with the same outcome in all five front ends.
 
-A member reads through S3 with a key, through the console, through a link, and as the visitor of the
-bucket's website. Writes go through those of them that can write.
+A member reads through S3 and WebDAV with a key, through the console, through a link, and as the
+visitor of the bucket's website. Writes go through those of them that can write.
 """
 
 import gzip
@@ -20,6 +20,7 @@ from garage_lite.web.s3.auth.signer import Signer, query_string
 from tests.e2e.conftest import ConsoleNode
 from tests.process import REGION, free_ports
 from tests.waiting import until
+from tests.web.console.dav.client import basic
 from tests.web.console.visitor import new_member
 from tests.web.s3.auth.policies import deny
 
@@ -92,11 +93,18 @@ class Home:
         target = f"/api/objects/{self.id}{path}?{urlencode(query)}"
         return send(port, method, target, own | headers, body)
 
+    def dav(self, method, key, headers, body=None):
+        own = {"Authorization": basic(self.key["accessKeyId"], self.key["secretAccessKey"])}
+        if "X-Forwarded-For" in headers:  # Away from home, Basic needs TLS.
+            own["X-Forwarded-Proto"] = "https"
+        return send(self.node.admin_port, method, f"/dav/bucket/{key}", own | headers, body)
+
     def read(self, key, headers, method="GET"):
         link = f"{self.folder_link}?file={key.removeprefix('in/')}"
         return {
             "S3": self.s3(method, key, headers),
             "console": self.console(method, "/content", headers, key=key),
+            "WebDAV": self.dav(method, key, headers),
             "link": send(self.node.s3_port, method, link, headers),
             "website": send(self.web_port, method, f"/{key}", {"Host": "bucket.web", **headers}),
         }
@@ -278,7 +286,7 @@ def test_policies_on_writing(home, statement, uploads, copies):
         key = next(NAMES) + "-tagged"
         return key, home.owner("PUT", key, {"x-amz-tagging": "use=own"}, b"x").headers
 
-    (moved, _), (restored, old) = tagged(), tagged()
+    (moved, _), (dragged, _), (restored, old) = tagged(), tagged(), tagged()
     home.set_policy(statement)
 
     def stored(act):
@@ -293,7 +301,11 @@ def test_policies_on_writing(home, statement, uploads, copies):
     def transfer(path, source):
         return lambda key: home.console("POST", path, {}, {"items": [{"from": source, "to": key}]})
 
+    def by_drive(method, source):
+        return lambda key: home.dav(method, source, {"Destination": f"/dav/bucket/{key}"})
+
     outcomes = {
+        "WebDAV": stored(lambda key: home.dav("PUT", key, {}, b"x")),
         "S3": stored(lambda key: home.s3("PUT", key, {}, b"x")),
         "console": stored(lambda key: home.console("PUT", "/content", {}, b"x", key=key)),
         "link": stored(link),
@@ -305,8 +317,38 @@ def test_policies_on_writing(home, statement, uploads, copies):
         "S3": stored(lambda key: home.s3("PUT", key, {"x-amz-copy-source": "/bucket/in/file"})),
         "copy": stored(transfer("/copy", "in/file")),
         "move": stored(transfer("/move", moved)),
+        "WebDAV copy": stored(by_drive("COPY", "in/file")),
+        "WebDAV move": stored(by_drive("MOVE", dragged)),
         "S3 restore": home.s3("PUT", restored, by_key).status == 200,
         "restore": home.console("POST", "/versions/restore", {}, version).status == 200,
     }
     assert same(outcomes) == copies
-    assert home.has(moved) != copies
+    assert home.has(moved) == home.has(dragged) != copies
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+@pytest.mark.parametrize(
+    ("name", "value", "holds"),
+    [
+        ("if-match", "{}", True),
+        ("if-match", '"other", {}', True),
+        ("if-match", "*", True),
+        ("if-match", '"other"', False),
+        ("if-none-match", '"other"', True),
+        ("if-none-match", "{}", False),
+        ("if-none-match", "*", False),
+    ],
+)
+def test_conditions_of_changes(home, method, name, value, holds):
+    for front_end in (home.s3, home.dav):
+        etag = home.owner("PUT", key := next(NAMES), {}, b"old").headers["etag"]
+        status = front_end(method, key, {name: value.format(etag)}).status
+        assert status in ((200, 204) if holds else (412,))
+        assert (home.s3("GET", key, {}).body != b"old") == holds
+
+
+def test_a_policy_can_require_a_condition(home):
+    home.set_policy(no_writing(Null={"s3:if-none-match": "true"}))
+    for front_end in (home.s3, home.dav):
+        assert front_end("PUT", key := next(NAMES), {}, b"x").status == 403
+        assert front_end("PUT", key, {"if-none-match": "*"}, b"x").status in (200, 201)

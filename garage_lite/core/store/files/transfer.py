@@ -32,7 +32,8 @@ from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.store.copy import CopyRequest, CopySource
-from garage_lite.core.store.files.rights import FileFacts, Standing, not_yours
+from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.rights import FileFacts, Rights, Standing, not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.objects.requests import ANY, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
@@ -285,8 +286,9 @@ class Transfers(Scope):
         # The copy gets another id, which no statement names.
         copy = version._replace(timestamp=BOTTOM, null=False)
         for action in (DELETE_VERSION,) if is_newest else (DELETE_VERSION, *_CHANGES_VERSION):
-            if rights.standing(action, new_key, copy) > rights.standing(action, key, version):
-                return True
+            for each in self._personal_rights:
+                if each.standing(action, new_key, copy) > each.standing(action, key, version):
+                    return True
         rules = rules_for(bucket.lifecycle.value, key)
         return rights.standing(DELETE_VERSION, key, version) is not Standing.ALLOWED and any(
             "noncurrent_days" in rule and rule not in rules
@@ -301,6 +303,15 @@ class Transfers(Scope):
         if self.rights.may_know_absent(key, "CopyObject"):
             raise NotTransferred(Reason.GONE)
         raise not_yours()
+
+    @cached_property
+    def _personal_rights(self) -> list[Rights]:
+        """A key's own rights, and those that its owner has in the console, which can be more."""
+        store, principal = self.store, self.rights.principal
+        if not (account := store.catalog.account_of_key(principal.id)):
+            return [self.rights]
+        owner = Principal.of_user(account, principal.client)
+        return [self.rights, Rights(store.catalog, store.clock, owner, self.bucket)]
 
     @cached_property
     def _batches(self) -> RenameBatches:

@@ -171,7 +171,7 @@ class Tree(Files):
 
     def _folders_above(self, page: ListPage, top: bytes, start: ListMarker) -> list[bytes]:
         """Return the folders that lead to the keys of a page, and that no earlier page has."""
-        parents = {each.key[: each.key.rfind(b"/") + 1] for each in page.entries}
+        parents = {b"".join(each.key.rpartition(b"/")[:2]) for each in page.entries}
         found = {path for each in parents for path in paths_to(each) if len(path) > len(top)}
         before = b"" if start.inclusive else start.key
         return sorted(each for each in found if not before.startswith(each))

@@ -91,7 +91,8 @@ async def lock(request: DavRequest) -> HttpResponse:
     try:
         if not name.exists:
             with suppress(PreconditionFailed):  # The file has just arrived by another way.
-                await name.files.write(name.path, EmptyBody(), type_headers(name), replaces=())
+                empty = name.path, EmptyBody(), type_headers(name)
+                new.placeholder = (await name.files.write(*empty, replaces=())).id
                 return _granted(request, new, 201)
     except BaseException:
         request.locks.remove(new)

@@ -39,6 +39,8 @@ class Lock:
     owner: bytes = b""
     """What the client has said about its user, as XML."""
     token: str = ""
+    placeholder: bytes = b""
+    """The id of the empty version that it has created, if its name was free."""
     seconds: int = LOCK_SECONDS_MAX
     used_s: float = 0
     requests: int = 0

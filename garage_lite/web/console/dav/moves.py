@@ -85,8 +85,8 @@ class _Jobs:
         buckets = source.files.bucket.id, target.files.bucket.id
         asked = Request(kind, self._request.principal, *buckets, Selection((item,)), replace)
         run, note = self._service.draft(asked), note_of(buckets[0], *item, buckets[1].hex())
-        notes, is_move = run.stopped_renames(is_preview=True), kind is Kind.MOVE
-        is_rest = is_move and target.is_folder and notes.has(note)
+        is_move = kind is Kind.MOVE
+        is_rest = is_move and target.is_folder and run.stopped_renames(is_preview=True).has(note)
         record = self._active(asked)
         if record is None and (source.exists or not is_rest):
             source.files.require_shown(source)
@@ -99,15 +99,23 @@ class _Jobs:
             if target.exists and not (is_rest or (plan and plan.is_merge and plan.is_continued)):
                 await self._make_way(run, target)
             if is_move:
-                tables = self._service.services.storage.tables
-                await notes.change((), {note: tables.next_timestamp()})
+                await self._set_note(run, note, True)
             record = await self._start(asked)
         try:
             if record is not None:
                 await self._finish(record)
         finally:
             if is_move and (record is None or not _may_be_split(record, is_rest)):
-                await run.stopped_renames(is_preview=True).change([note], {})
+                await self._set_note(run, note, False)
+
+    async def _set_note(self, run: Run, note: str, is_set: bool) -> None:
+        """A note that stays by mistake only turns a later replacement into a merge."""
+        store, storage, _ = self._service.services
+        async with store.catalog.setting_lock(__name__):
+            added = {note: storage.tables.next_timestamp()} if is_set else {}
+            await run.stopped_renames(is_preview=True).change([note], added)
+            if is_set and not run.stopped_renames(is_preview=True).has(note):
+                raise DavError(503, "The move can't be recorded now. Try again.")
 
     async def _make_way(self, run: Run, target: Name) -> None:
         """Delete the destination, unless the job that is to replace it would fail."""
@@ -183,6 +191,12 @@ async def _destination(request: DavRequest, source: Name) -> Name:
     return target
 
 
+def _is_placeholder(request: DavRequest, name: Name) -> bool:
+    """davfs2 renames a new file before it uploads the content, which can take until the document
+    is closed. The empty file of its LOCK must not replace the last saved version meanwhile."""
+    return any(name.version and lock.placeholder == name.version.id for lock in request.held)
+
+
 async def transfer(request: DavRequest) -> HttpResponse:
     is_move = request.http.method == "MOVE"
     if (overwrite := (request.header("overwrite") or "T").strip().upper()) not in ("T", "F"):
@@ -207,6 +221,8 @@ async def transfer(request: DavRequest) -> HttpResponse:
         if target.exists:
             await _remove(request, target)
         await target.files.write(target.path + b"/", EmptyBody(), ())
+    elif is_move and target.version and _is_placeholder(request, source):
+        await _remove(request, source)
     else:
         if target.is_folder:
             await target.files.require_delete(target.key)

@@ -1,4 +1,4 @@
-"""Ranges and conditions of a download, for S3, websites, links and the console (RFC 9110).
+"""Ranges and conditions of a download, for all front ends (RFC 9110).
 
 A front end chooses the headers that describe the content. This module decides the status and the
 bytes, and so which of those headers are sent. It does no I/O.
