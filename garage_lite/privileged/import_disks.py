@@ -7,6 +7,7 @@ used: the system's, those for data and backups, and those that someone has mount
 from __future__ import annotations
 
 import threading
+from contextlib import ExitStack
 from typing import Any, Final
 
 from garage_lite.privileged.disks import LABEL as DATA_LABEL
@@ -69,6 +70,11 @@ class ImportDisks:
             self._disks.run_checked("blockdev", "--setro", device)
             self._volumes.mount_read_only(volume, self._mounts + id, may_replay=False)
         reader = FolderReader(self._mounts + id)
+        with ExitStack() as unused:
+            unused.push(reader.resources)
+            if reader.is_empty():  # So is the mount point of a disk that was just unplugged.
+                raise Refused("failed", f"{volume.name} shows no files")
+            unused.pop_all()
         thread = threading.Thread(target=reader.serve, name=_THREAD, daemon=True)
         thread.start()
         self._readers[id] = reader, thread

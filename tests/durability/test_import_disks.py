@@ -6,6 +6,7 @@ import hashlib
 import os
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -127,6 +128,22 @@ async def test_the_disk_is_mounted_again_after_a_reboot(site, monkeypatch):
         site.imports = await Imports.load(site.context)
         record = await site.ended()
         assert record.is_complete and record.report.sum().done == len(FILES) + 1
+
+
+async def test_a_cancellation_during_the_mount_unmounts_the_disk(site, monkeypatch):
+    async with plugged_in(site, "ext4") as (_, box, access):
+        has_begun, mount = threading.Event(), box._mount
+        monkeypatch.setattr(box, "_mount", lambda *at: (has_begun.set(), time.sleep(1), mount(*at)))
+        await site.start(access)
+        await asyncio.to_thread(has_begun.wait)
+        assert (await site.imports.cancel(site.imports.records[0].id)).state == "canceled"
+
+
+async def test_an_empty_mount_point_is_not_complete(site):
+    async with plugged_in(site, "ext4") as (_, box, access):
+        box.mount = ("sh", "-c", 'mount -t tmpfs none "$1"')
+        await site.start(access)
+        assert "shows no files" in (await site.ended()).error
 
 
 async def test_a_mount_inside_the_folder_is_left_out(site):

@@ -101,7 +101,11 @@ class FolderImport(ImportSteps):
         try:
             opened = await self._context.privileged.call("open_import", volume=self._access.volume)
         except Refused as refused:
-            why = coded("import.no_mount", "The disk can't be mounted: {why}", why=refused.message)
+            why = coded(
+                "import.no_mount",
+                "The disk can't be read. Check it on a computer. ({why})",
+                why=refused.message,
+            )
             # After a reboot, a USB disk may appear later than the node.
             raise (TemporaryError if self._is_resumed else FatalError)(why) from refused
         bucket.notes = [(Kind.WARNING.value, _UNCLEAN)] if opened["is_unclean"] else []
@@ -113,12 +117,23 @@ async def release(context: ImportContext, access: FolderAccess) -> None:
     try:
         async with asyncio.timeout(_RELEASE_SECONDS):
             if access.volume:
-                await context.privileged.call("close_import", volume=access.volume)
+                await _close_disk(context, access.volume)
             else:
                 with closing(FolderSource(access.secret)) as source:
                     await source.end_reader()
     except (Refused, TransferError, TimeoutError) as error:
         log.warning("The source of the import was not released: %r", error)
+
+
+async def _close_disk(context: ImportContext, volume: str) -> None:
+    while True:
+        try:
+            await context.privileged.call("close_import", volume=volume)
+            return
+        except Refused as refused:
+            if refused.code != "busy":  # A canceled import may still be mounting it.
+                raise
+        await asyncio.sleep(0.5)
 
 
 class FileDestination(LocalDestination):
