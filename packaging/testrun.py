@@ -41,6 +41,8 @@ class Requirements(NamedTuple):
     """Whether the tests need the npm packages: the JavaScript SDK, or axe-core for the browser."""
     from_conda: tuple[Path, ...] = ()
     """Programs from `environment.CONDA_PACKAGES`."""
+    outside_selection: tuple[str, ...] = ()
+    """Debian packages that no test of CI's selection needs."""
 
 
 COMMON_COMMANDS: Final = {
@@ -97,6 +99,7 @@ REQUIREMENTS: Final = {
             "fish": "fish",
             "fusermount3": "fuse3",
             "gpg": "gnupg",
+            "litmus": "litmus",
             "nginx": "nginx",
             "rclone": "rclone",
             "restic": "restic",
@@ -110,6 +113,11 @@ REQUIREMENTS: Final = {
         applications=True,
         node_modules=True,
         from_conda=(environment.MINIO_CLIENT,),
+        # WebDAV clients, and the editors that save on their drives
+        outside_selection=(
+            *("cadaver", "davfs2", "procps", "vim", "libreoffice-writer", "python3-uno"),
+            *("dbus", "gvfs-backends", "gvfs-fuse", "libglib2.0-bin", "libreoffice-gnome"),
+        ),
     ),
     # The builders install their own tools.
     "packages": Requirements(
@@ -269,6 +277,8 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
         commands |= each.commands
     absent = [commands[command] for command in environment.ensure_commands(commands)]
     absent += environment.ensure_libraries(name for each in needs for name in each.libraries)
+    if not selection:
+        absent += environment.ensure_libraries(n for each in needs for n in each.outside_selection)
     if absent:
         _report_missing(f"as root, `apt-get install {' '.join(sorted(set(absent)))}` adds them")
     if not selection and any(each.applications for each in needs):

@@ -28,9 +28,9 @@ def _installed(path: Path) -> str:
     return str(path)
 
 
-def need_fuse() -> None:
-    """Require s3fs, and /dev/fuse, which some sandboxes lack."""
-    require_programs("s3fs", "fusermount3")
+def need_fuse(*programs: str) -> None:
+    """Require these programs, and /dev/fuse, which some sandboxes lack."""
+    require_programs(*programs, "fusermount3")
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
     except OSError as error:

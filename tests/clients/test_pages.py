@@ -62,7 +62,7 @@ def test_restic(run: Run, site: Site, bucket: str, tree: Path) -> None:
 
 
 def test_s3fs(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> None:
-    need_fuse()
+    need_fuse("s3fs")
     point = tmp_path / "mount"
     point.mkdir()
     places = {"s3fs photos": f"s3fs {bucket}", "/mnt/photos": str(point)}

@@ -20,7 +20,7 @@ MIB = 2**20
 
 @pytest.fixture
 def mount(site: Site, bucket: str, tmp_path: Path) -> Iterator[Path]:
-    need_fuse()
+    need_fuse("s3fs")
     point, secret, log = tmp_path / "mount", tmp_path / "secret", tmp_path / "log"
     point.mkdir()
     secret.write_text(f"{site.key.access_key}:{site.key.secret_key}")
