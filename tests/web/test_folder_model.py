@@ -1,7 +1,8 @@
-"""The model of tests/sim/folders, compared with a real node through the console, S3 and links."""
+"""The model of tests/sim/folders, compared with a real node through each of its front ends."""
 
 import asyncio
 import itertools
+from functools import partial
 
 import pytest
 
@@ -9,6 +10,8 @@ from tests.e2e.conftest import ConsoleNode
 from tests.release.nodes import program
 from tests.release.released_code import shared_tree
 from tests.seeds import SEED_OFFSET
+from tests.sim.folders.drives import LIMITED, Drive, DriveStory
+from tests.sim.folders.model import ADMIN, EDIT, FAMILY, PLAIN, READ, SECRET, WRITE, Place
 from tests.sim.folders.real import Real
 from tests.sim.folders.story import Story
 
@@ -28,6 +31,61 @@ class SwitchedNode(ConsoleNode):
 def test_a_short_sequence(tmp_path):
     with ConsoleNode(tmp_path).running(stop=False) as node:
         asyncio.run(Story(Real(node), SEED_OFFSET).run(12))
+
+
+def test_a_sequence_with_drives(tmp_path):
+    with ConsoleNode(tmp_path).running(stop=False) as node:
+        asyncio.run(DriveStory(Real(node), SEED_OFFSET).run(16))
+
+
+@pytest.fixture
+async def drives(tmp_path):
+    with ConsoleNode(tmp_path).running(stop=False) as node:
+        await (story := DriveStory(Real(node), 0)).connect()
+        yield story
+
+
+def family(name):
+    return Place(FAMILY, name)
+
+
+async def test_each_rule_of_a_drive(drives):
+    """A short random sequence meets only some of them."""
+    admin, ann, bob, eve = map(Drive, (ADMIN, "ann", "bob", "eve"))
+    write, remove, transfer = drives.write, drives.remove, drives.transfer
+    for name in ("a/a/1.txt", "a/a/1.txt", "b/2.txt", "ab/3.txt"):
+        await drives.put(ADMIN, family(name))
+    for member, name, level in (("bob", "", EDIT), ("ann", "a/", WRITE), ("eve", "b/", READ)):
+        await drives.give(member, family(name), level)
+    for status, step, *arguments in (
+        (409, write, LIMITED, family("a/b/1.txt")),
+        (201, write, LIMITED, family("a/b/")),
+        (201, write, LIMITED, family("a/b/2.txt")),
+        (403, write, LIMITED, family("b/2.txt")),
+        (403, remove, eve, family("b/")),
+        (403, transfer, LIMITED, "copy", family("b/"), family("a/b/")),
+        (204, transfer, ann, "move", family("a/a/1.txt"), family("a/b/2.txt")),
+        (412, partial(transfer, replace=False), bob, "move", family("a/b/"), family("ab/")),
+        (204, transfer, bob, "move", family("a/b/"), family("ab/")),
+        (403, transfer, admin, "move", family("b/"), family("ab/")),  # Eve would get its history.
+        (201, transfer, bob, "move", family("b/"), family("a/ab/")),
+        (201, transfer, admin, "copy", family("a/"), Place(PLAIN, "b/")),
+        (201, transfer, admin, "move", family("ab/"), Place(SECRET, "a/")),
+        (204, remove, LIMITED, family("a/ab/2.txt")),
+        (204, remove, ann, family("a/")),
+    ):
+        with drives.explained():
+            assert await step(*arguments) == status
+            await drives.check()
+
+
+async def test_a_drive_takes_no_history_to_where_its_owner_could_destroy_it(drives):
+    for _ in range(2):
+        await drives.put(ADMIN, family("a/a/1.txt"))
+    await drives.give("ann", family("a/"), EDIT)
+    await drives.give("ann", family("b/"), WRITE)
+    assert await drives.transfer(Drive("ann"), "move", family("a/a/"), family("b/a/")) == 201
+    await drives.check()
 
 
 @pytest.mark.timeout(600)

@@ -5,6 +5,7 @@ survey.py     what each principal can really reach, and what the model allows
 story.py      chooses the steps, interrupts jobs, and compares
 simulated.py  carries out steps on simulated nodes, through the file service and the job runner
 real.py       carries out steps on a real node, through the console, S3 and links
+drives.py     adds the steps and the views of WebDAV drives to a story on a real node
 indexes.py    compares the answers of the file index with those of a scan
 mutants.py    deliberate faults that the comparison must find
 """

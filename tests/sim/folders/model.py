@@ -26,6 +26,8 @@ POLICY: Final = {
 MOVED, BY_S3 = "move", "other"
 """The causes of a delete marker, besides "job-TIME"."""
 FOLLOWS, ENDS, STAYS = "follows", "ends", "stays"
+FOLDER_MARKER: Final = 0
+"""The content of the key that keeps an empty folder."""
 
 History = tuple[int | str, ...]
 """Oldest first. A number is the content of an upload, and a text the cause of a delete marker."""
@@ -106,6 +108,8 @@ def deletion(history: History) -> str | None:
 
 def content_bytes(content: int) -> bytes:
     """Every fourth content is large enough to be stored in blocks."""
+    if content == FOLDER_MARKER:
+        return b""
     return (b"%d " % content * 3000)[: 5000 if content % 4 == 0 else 20 + content]
 
 
@@ -205,7 +209,8 @@ class Model:
     def in_the_way(self, job: Job) -> list[Place]:
         """Return the files that would replace another although that was not asked for."""
         moving = [] if job.replace or job.target is None else self.live(job.source)
-        return [each for each in moving if self.current(job.new(each)) is not None]
+        files = (each for each in moving if not each.is_folder)
+        return [each for each in files if self.current(job.new(each)) is not None]
 
     def is_refused(self, job: Job) -> bool:
         if not self.permits(job):
@@ -233,7 +238,9 @@ class Model:
                 yield {place: (), new: below if now is None else self.written(new, *history)}
             elif now is not None and place not in blocked:
                 left = history if job.kind == "copy" else self.deleted(place, MOVED)
-                yield {place: left, job.new(place): self.written(job.new(place), now)}
+                new = job.new(place)
+                is_merged = self.current(new) == FOLDER_MARKER
+                yield {place: left, new: self.files[new] if is_merged else self.written(new, now)}
 
     def _takes_history(self, job: Job, place: Place) -> bool:
         """Versions stay behind if they could be deleted permanently only at the destination."""

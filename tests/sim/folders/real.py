@@ -219,14 +219,14 @@ class Real:
                 self.console(ADMIN, "GET", bucket, "/size")
             self._has_indexes = until(lambda: all(self.indexed_buckets()))
         for screen in screens(state, folders, self._random):
-            found, scanned = self._both(screen)
+            found, scanned = self._both(screen, state)
             assert found == scanned, f"the index and a scan differ in {screen}"
         assert "will be built again" not in self.node.log.read_text()
 
     def forget_indexes(self) -> None:
         self._has_indexes = False
 
-    def _both(self, screen: Screen) -> tuple[Any, Any]:
+    def _both(self, screen: Screen, state: model.Model) -> tuple[Any, Any]:
         """Return the index's answer and a scan's."""
         who, kind, (bucket, folder), words, order = screen
 
@@ -244,7 +244,10 @@ class Real:
             start = {"from": _FROM_FIRST_VERSION}
             both = get("/bin", search=words), get("/bin", search=words, **start)
             if both[0] and not words:  # A scan also reads the files that are not deleted.
-                assert both[0]["read"] == sum(each["files"] for each in both[0]["entries"])
+                below = state.below(Place(bucket, folder))
+                markers = [at for at in below if at.is_folder and model.deletion(state.files[at])]
+                files = sum(each["files"] for each in both[0]["entries"])
+                assert files <= both[0]["read"] <= files + len(markers)
             return tuple(each and (each["entries"], each["found"]) for each in both)
         if kind == SIZE:
             size = get("/size")

@@ -74,8 +74,8 @@ class Story:
         self._interrupted: set[int] = set()
         """The contents of interrupted jobs. Their thumbnails may have to be made again."""
 
-    async def run(self, count: int) -> None:
-        weights = {
+    def weights(self) -> dict[Any, int]:
+        return {
             self.upload: 4,
             self.grant: 3,
             self.revoke: 1,
@@ -88,6 +88,9 @@ class Story:
             self.restore: 3,
             self.restart: 1,
         }
+
+    async def run(self, count: int) -> None:
+        weights = self.weights()
         with self.explained():
             await self.fill()
             for step in self.random.choices(list(weights), list(weights.values()), k=count):
@@ -168,6 +171,7 @@ class Story:
 
     async def upload(self) -> None:
         live = self.model.live(Place(bucket := self._bucket(), ""))
+        live = [each for each in live if not each.is_folder]
         replaces = live and self._chance(0.5)
         place = self.random.choice(live) if replaces else self._file_in(self._folder(bucket))
         who = self._actor(EDIT, place)
@@ -226,6 +230,7 @@ class Story:
         """Restore a version or delete it permanently, or delete a file as an S3 client does."""
         model = self.model
         places = [at for at, each in model.files.items() if at.bucket != PLAIN and contents(each)]
+        places = [each for each in places if not each.is_folder]
         if not places:
             return
         place = self.random.choice(sorted(places))
@@ -282,6 +287,7 @@ class Story:
     async def restore(self) -> None:
         """Restore a row of the bin, or all that was deleted in a folder."""
         deleted = sorted(at for at, each in self.model.files.items() if deletion(each))
+        deleted = [each for each in deleted if not each.is_folder]
         if not deleted:
             return
         file = self.random.choice(deleted)

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 from tests.sim.folders.model import (
     ADMIN,
     BUCKETS,
+    FOLDER_MARKER,
     KEY,
     MEMBERS,
     NONE,
@@ -87,6 +88,8 @@ class Survey:
         self.ids: dict[Place, dict[str, None]] = {}
         self.thumbnails: dict[tuple[Place, str, str | None], None] = {}
         self.folders = dict.fromkeys(Place(bucket, "") for bucket in BUCKETS)
+        self.has_markers = False
+        """Whether a folder can have a key of its own, and so a history."""
 
     def learn(self, *places: Place) -> None:
         for place in places:
@@ -106,6 +109,8 @@ class Survey:
                 if is_marker or data is not None:  # A running job may have taken it.
                     found[place] = (*found.get(place, ()), "" if is_marker else _content(data))
         for folder in self.folders:
+            if self.has_markers and folder.name and (versions := await admin.versions(folder)):
+                found[folder] = tuple("" if is_gone else FOLDER_MARKER for _, is_gone in versions)
             for name, id_ in (await admin.list(folder)).items():
                 place = Place(folder.bucket, name)
                 for version in (None, newest.get(place)) if id_ else ():
@@ -143,7 +148,8 @@ class Survey:
                 rows["bin", _top_entry(Place(bucket, path)), cause_of(row)] += files
             for path, row, files in await reader.bin(top, SEARCH):
                 rows["bin?", Place(bucket, path), cause_of(row)] += files
-            facts |= {(*row, files) for row, files in rows.items()}
+            counted = +rows if self.has_markers else rows  # An empty folder's row has no files.
+            facts |= {(*row, files) for row, files in counted.items()}
         return facts
 
 
@@ -153,6 +159,12 @@ def allowed(model: Model, who: str) -> Facts:
     rows, link = Counter[tuple[Any, ...]](), model.links.get(who)
     for place, history in model.files.items():
         now, is_granted = current(history), model.level(who, place) > NONE
+        if place.is_folder:
+            if is_granted and now is not None:
+                facts |= {("folder", each) for each in place.folders()}
+            elif is_granted and deletion(history):
+                facts.add(("deleted", place))
+            continue
         readable = contents(history) if is_granted else []
         if now is not None and model.may_read(who, place):
             facts.add(("current", place, now))
