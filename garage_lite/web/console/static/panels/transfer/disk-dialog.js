@@ -26,10 +26,12 @@ export function DiskDialog({ close, started }) {
   const hint = t(disks.length ? "transfer.disk_hint" : "transfer.disk_none");
   return html`<${Dialog} title=${t("transfer.disk_new")} close=${close}><form class="stack" onSubmit=${submit}>
     <${Choice} label=${t("transfer.disk")} hint=${hint} name="disk" options=${options} required />
-    <${Field} label=${t("transfer.disk_bucket")} hint=${t("transfer.disk_bucket_hint")} name="bucket" required ...${VERBATIM} />
+    <${Field} label=${t("transfer.disk_bucket")} hint=${t("transfer.disk_bucket_hint")}
+      name="bucket" required ...${VERBATIM} />
     <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite" />
     <${Check} label=${t("transfer.recheck")} hint=${t("transfer.recheck_hint")} name="recheck" />
     ${(error ?? found.error) && html`<p class="error" role="alert">${errorText(error ?? found.error)}</p>`}
     <div class="actions"><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-      <button class="button primary" disabled=${busy || !disks.length}>${t("transfer.start")}</button></div></form><//>`;
+      <button class="button primary" disabled=${busy || !disks.length}>${t("transfer.start")}</button></div>
+  </form><//>`;
 }
