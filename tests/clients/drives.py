@@ -91,7 +91,10 @@ class Drive:
     def stored(self, folder=""):
         """Return what S3 finds in a folder, in the form of `entries_of`."""
         prefix, found = self.prefix + folder, {}
-        for each in self._s3.list_objects_v2(Bucket=self.bucket, Prefix=prefix).get("Contents", ()):
+        pages = self._s3.get_paginator("list_objects_v2")
+        for each in filter(
+            None, pages.paginate(Bucket=self.bucket, Prefix=prefix).search("Contents")
+        ):
             path = Path(each["Key"].removeprefix(prefix))
             found |= dict.fromkeys(map(str, path.parents))
             found[str(path)] = None if each["Key"].endswith("/") else self._read(each["Key"])

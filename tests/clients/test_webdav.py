@@ -169,14 +169,38 @@ def davfs2_without_delay(drive):
     return davfs2(drive, "delay_upload 0")
 
 
-@pytest.mark.parametrize("mount", [gio, davfs2_without_delay])
-def test_the_history_has_every_save_of_libreoffice(drive, mount):
-    """GNOME gives LibreOffice a dav:// address. Through gvfs-fuse a document is read-only, because
-    that can't open a file for both reading and writing."""
+@pytest.fixture
+def letter(drive):
     require_programs("lowriter")
     if not all(Path(each).exists() for each in OFFICE_FILES):
         unavailable("not installed: python3-uno or libreoffice-gnome")
     (drive.home / "new.txt").write_text("start")
     drive.run("soffice", "--headless", "--convert-to", "odt", "new.txt")
     drive.store(name := "Lettre d'été.odt", (drive.home / "new.odt").read_bytes())
-    check_saves(drive, mount, name, libreoffice)
+    return name
+
+
+@pytest.mark.parametrize("mount", [gio, davfs2_without_delay])
+def test_the_history_has_every_save_of_libreoffice(drive, mount, letter):
+    """GNOME gives LibreOffice a dav:// address. Through gvfs-fuse a document is read-only, because
+    that can't open a file for both reading and writing."""
+    check_saves(drive, mount, letter, libreoffice)
+
+
+@pytest.mark.parametrize("drive", ["account"], indirect=True)
+def test_a_document_is_not_empty_while_davfs2_delays_its_upload(drive, letter):
+    with davfs2(drive) as client, libreoffice(drive, client, letter) as save:
+        for word in SAVES:
+            save(word)
+    history = list(map(text_of, drive.history(letter)))
+    assert all(history) and (history[0], history[-1]) == ("start", "start one two six")
+
+
+@pytest.mark.parametrize("drive", ["account"], indirect=True)
+def test_davfs2_queues_more_files_than_a_node_has_locks(drive):
+    wanted = {f"{number // 100}/{number}": b"%d" % number for number in range(3000)}
+    with davfs2(drive, "delay_upload 3600") as client:
+        for name, data in wanted.items():
+            (client.path / name).parent.mkdir(exist_ok=True)
+            (client.path / name).write_bytes(data)
+    assert drive.stored().items() >= wanted.items()

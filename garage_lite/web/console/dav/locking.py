@@ -110,5 +110,5 @@ async def unlock(request: DavRequest) -> HttpResponse:
         raise DavError(status, "This key has no such lock on this file or folder.")
     for each in request.locks_on(name):
         if each.token == token:
-            request.locks.remove(each)
+            request.locks.end(each)
     return HttpResponse(204)

@@ -1,7 +1,9 @@
 """The write locks of one node. They are in memory, and bind only the drives that use this node.
 
-A token is signed with its key's secret, so that a node can honour it after a restart. Its 16 bytes
-are the process (3), the kind of lock (1), a serial number (4) and the signature (8).
+A token is signed with its key's secret, so that a node can honour it after a restart or a timeout.
+davfs2 renews no lock while it uploads a long queue, and drops a file whose token is refused.
+
+A token's bytes are the process (3), the kind of lock (1), a serial number (4) and the MAC (8).
 
 This module does no I/O; the monotonic time is passed as an argument.
 """
@@ -10,18 +12,16 @@ from __future__ import annotations
 
 import hmac
 import re
-from collections import Counter
 from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.store.files.selection import paths_to
-from garage_lite.web.console.dav.errors import DavError
 
 LOCK_SECONDS_MAX: Final = 600
-LOCKS_BYTES_MAX: Final = 6 * MIB
-"""One person may use half. davfs2 holds a lock on each file that it has yet to upload."""
+LOCKS_BYTES_MAX: Final = 2 * MIB
+_ENDED_MAX: Final = 4096
 SHARED_MAX: Final = 32
 """Maximum locks on one file or folder."""
 _LOCK_BYTES: Final = 700
@@ -84,8 +84,10 @@ class Locks:
         """`process` is three random bytes."""
         self._process, self._serial = process, 0
         self._at: dict[bytes, list[Lock]] = {}
-        self._sizes = Counter[str]()
-        self._sweep_s = 0.0
+        self._of_person: dict[str, dict[Lock, None]] = {}
+        self._size = 0
+        self._ended: dict[int, int] = {}
+        """By the hash of a place, the highest serial number of the locks that can't return."""
 
     def sign(self, lock: Lock) -> None:
         self._serial = (self._serial + 1) % 2**32
@@ -93,9 +95,14 @@ class Locks:
         start = self._process + kind.to_bytes() + self._serial.to_bytes(4)
         lock.token = _token(start, lock.place, lock.key)
 
-    def is_inherited(self, lock: Lock) -> bool:
-        """Return whether another process has granted it, so that this one can't have ended it."""
-        return not _start_of(lock.token).startswith(self._process)
+    def _serial_of(self, lock: Lock) -> int:
+        start = _start_of(lock.token)
+        return int.from_bytes(start[4:]) if start.startswith(self._process) else 0
+
+    def may_return(self, lock: Lock, now_s: float) -> bool:
+        """Return whether a lock is out of force, and nobody is known to have locked its place."""
+        is_latest = self._serial_of(lock) > self._ended.get(hash(lock.place), -1)
+        return is_latest and self.is_free_for(lock, now_s, is_folder=True)
 
     def covering(self, place: bytes, now_s: float, *, below: bool = False) -> list[Lock]:
         """Return the locks that apply to a place, and with `below` those on anything in it."""
@@ -112,21 +119,28 @@ class Locks:
         )
 
     def add(self, lock: Lock, now_s: float) -> None:
-        """Raises DavError if the table is full."""
-        if now_s >= self._sweep_s:
-            self._sweep_s = now_s + 1
-            for each in [one for locks in self._at.values() for one in locks]:
-                if each.seconds_left(now_s) <= 0:
-                    self.remove(each)
-        if max(2 * self._sizes[lock.person], self._sizes.total()) >= LOCKS_BYTES_MAX:
-            raise DavError(503, "Too many files are locked. Close some, or wait ten minutes.")
+        """If the table is full, the person who has most locks loses the oldest ones."""
+        for each in [one for one in self._at.get(lock.place, ()) if one.seconds_left(now_s) <= 0]:
+            self.remove(each)
+        while self._size + lock.size > LOCKS_BYTES_MAX:
+            self.remove(next(iter(max(self._of_person.values(), key=len))))
         lock.used_s = now_s
         self._at.setdefault(lock.place, []).append(lock)
-        self._sizes[lock.person] += lock.size
+        self._of_person.setdefault(lock.person, {})[lock] = None
+        self._size += lock.size
 
     def remove(self, lock: Lock) -> None:
         if lock in (locks := self._at.get(lock.place, [])):
             locks.remove(lock)
-            self._sizes -= Counter({lock.person: lock.size})
+            del self._of_person[lock.person][lock]
+            self._size -= lock.size
             if not locks:
                 del self._at[lock.place]
+
+    def end(self, lock: Lock, *, may_return: bool = False) -> None:
+        """Remove a lock that its client has given up. No earlier one on its place comes back."""
+        self.remove(lock)
+        self._ended.pop(hash(lock.place), None)
+        self._ended[hash(lock.place)] = self._serial_of(lock) - may_return
+        if len(self._ended) > _ENDED_MAX:
+            del self._ended[next(iter(self._ended))]

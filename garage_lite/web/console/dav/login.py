@@ -33,6 +33,7 @@ NONCE_SECONDS: Final = 600
 USED_MAX: Final = 4096
 """The Digest responses that are remembered, so that none works twice. Each takes 200 bytes."""
 _FIELD: Final = re.compile(r'\b(\w{1,20}) ?= ?(?:"([^"]*)"|([^\s,]*))')
+_NEEDS_TLS: Final = "Outside the home network, a Basic login needs HTTPS."
 _LOG_IN: Final = (
     "Log in with the name and the secret from Connect a device, or with another access key."
     " An account's password does not work here."
@@ -98,8 +99,7 @@ class Logins:
             raise await self._challenge(request, "LoginNeeded")
         request[KEY] = _key_id(catalog, name) or HIDDEN
         if ":secret" in given and not await self._allows_basic(request):
-            text = "Outside the home network, a Basic login needs HTTPS."
-            raise await self._challenge(request, "BasicNeedsTls", text)
+            raise await self._challenge(request, "BasicNeedsTls", _NEEDS_TLS)
         address = request.get(ADDRESS, request.remote)
         await catalog.ensure_fresh()
         if _key_id(catalog, name) is None:
@@ -156,6 +156,10 @@ class Logins:
         nonce = self._nonce(f"{self._console.clock.monotonic_us():016x}")
         digest = f'Digest realm="{REALM}", nonce="{nonce}", algorithm=MD5, qop="auth"'
         offers = [f"{digest}, stale=true" if is_stale else digest]
+        if request.headers.get("User-Agent", "").startswith("gvfs/"):
+            offers = []  # After a stale nonce it repeats a PUT with no body, and empties the file.
         if not is_microsoft(request.headers) and await self._allows_basic(request):
             offers.append(f'Basic realm="{REALM}"')
+        if not offers:
+            return DavError(403, _NEEDS_TLS, "BasicNeedsTls")
         return DavError(401, text, code, [("WWW-Authenticate", each) for each in offers])

@@ -159,7 +159,7 @@ async def _remove(request: DavRequest, name: Name, *, is_conditional: bool = Fal
 def _end_locks(request: DavRequest, name: Name) -> None:
     for lock in request.locks_on(name, removes=True):
         if lock.place.startswith(place_of(name.files, name.path)):
-            request.locks.remove(lock)
+            request.locks.end(lock, may_return=True)  # The name may get its new file next.
 
 
 async def delete(request: DavRequest) -> HttpResponse:

@@ -218,13 +218,12 @@ class DavRequest:
         return set(found)
 
     def _take_locks(self, name: Name) -> None:
-        """A lock from before a restart holds again, if its place is free and may be written."""
+        """A lock that the node has lost holds again, if its place is free and may be written."""
         locks, place = self.locks, place_of(name.files, name.path)
         for token in self.tokens:
-            if (lock := signed_lock(token, place, self.key)) and locks.is_inherited(lock):
+            if (lock := signed_lock(token, place, self.key)) and locks.may_return(lock, self.now_s):
                 key = name.key if lock.place == place else lock.place.partition(b"/")[2]
-                is_free = locks.is_free_for(lock, self.now_s, is_folder=True)
-                if is_free and name.files.rights.may(PUT_OBJECT, key):
+                if name.files.rights.may(PUT_OBJECT, key):
                     locks.add(lock, self.now_s)
         # Office leaves out its token when it sets a date.
         needs_none = self.http.method == "PROPPATCH" and is_microsoft(self.http.headers)

@@ -48,7 +48,7 @@ def office(name, content):
     yield step("PROPPATCH", "A1B2.tmp", [207], date_body(DATE))
     yield step("UNLOCK", "A1B2.tmp", [204], Lock_Token=temporary)
     yield step("MOVE", name, [201], to="C3D4.tmp", Overwrite="F", If=f"({token})")
-    yield step("MOVE", "A1B2.tmp", [201], to=name, Overwrite="F")
+    yield step("MOVE", "A1B2.tmp", [201], to=name, Overwrite="F", If=f"({token})")
     yield step("UNLOCK", name, [204], Lock_Token=token)
     yield step("DELETE", "C3D4.tmp", [204])
     yield step("DELETE", f"~${name}", [204])

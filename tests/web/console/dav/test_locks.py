@@ -2,10 +2,7 @@
 
 import tracemalloc
 
-import pytest
-
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.web.console.dav.errors import DavError
 from garage_lite.web.console.dav.locks import LOCK_SECONDS_MAX, LOCKS_BYTES_MAX, Lock, Locks
 from tests.waiting import until
 from tests.web.console.dav.client import EXPLORER, FINDER, OFFICE, date_body, lock_body
@@ -69,23 +66,33 @@ def test_a_token_works_after_a_restart_if_its_file_is_free(space):
     assert other.status("PUT", "kept", b"x") == 423
 
 
-def test_the_table_is_bounded_and_one_person_cannot_fill_it():
-    locks = Locks(b"abc")
+def test_a_token_works_after_its_timeout_unless_another_program_has_had_the_file(space):
+    dav = space.dav
+    queued, edited = (dav.lock(name, Timeout="Second-1") for name in ("queued", "edited"))
+    until(lambda: dav.status("PUT", "edited") == 204)
+    dav.ok("UNLOCK", "edited", Lock_Token=dav.lock("edited"))
+    assert dav.status("PUT", "queued", b"x", If=f"({queued})") == 204
+    assert dav.status("PUT", "edited", b"x", If=f"({edited})") == 412
 
-    def take_all(person, now_s):
-        key = AccessKey(person, "secret", 0)
-        with pytest.raises(DavError):
-            for number in range(100_000):
-                lock = Lock(f"{'0' * 64}/{person}/{number}/".encode(), key, False, False)
-                locks.sign(lock)
-                locks.add(lock, now_s)
-        return number
 
+def test_the_table_is_bounded_and_nobody_can_push_out_the_locks_of_others():
+    locks, (ann, bob) = Locks(b"abc"), (AccessKey(name, "secret", 0) for name in ("ann", "bob"))
+
+    def take(key, name):
+        lock = Lock(f"{'0' * 64}/{name}/".encode(), key, False, False)
+        locks.sign(lock)
+        locks.add(lock, 0)
+        return lock
+
+    document, oldest = take(ann, "document"), take(bob, "oldest")
     tracemalloc.start()
     try:
-        first, second, third = (take_all(person, 0) for person in "abc")
+        for number in range(10_000):
+            take(bob, number)
+            assert number > 2500 or locks.covering(oldest.place, 0)
         assert tracemalloc.get_traced_memory()[0] < LOCKS_BYTES_MAX
     finally:
         tracemalloc.stop()
-    assert min(first, second) > 3500 and third == 0
-    assert take_all("c", LOCK_SECONDS_MAX) == first
+    assert locks.covering(document.place, 0) == [document]
+    assert not locks.covering(oldest.place, 0) and locks.may_return(oldest, 0)
+    assert not locks.covering(document.place, LOCK_SECONDS_MAX)

@@ -46,6 +46,12 @@ def test_basic_needs_tls_or_the_home_network(space):
     assert space.drive(EXPLORER).status("HEAD", **away) == 200
 
 
+def test_gnome_is_offered_no_digest(space):
+    dav = space.drive("gvfs/1.50.3")
+    assert offers(dav.send("OPTIONS", "/dav/")) == ["Basic"]
+    assert dav.send("OPTIONS", "/dav/", X_Forwarded_For="192.0.2.7").status == 403
+
+
 def test_a_digest_works_once_and_for_one_request(space):
     dav, url = space.dav, space.dav.url("a,b")
     challenge = dav.send("PUT", url).headers["WWW-Authenticate"]
