@@ -67,6 +67,36 @@ def test_a_refusal_leaves_no_reader(node, tmp_path, words, message):
     until(lambda: not readers(node))
 
 
+@pytest.mark.parametrize(("typed", "result"), [(b"\n", "complete"), (b"s\n\x04", "access key ID")])
+def test_a_terminal_is_asked_whether_a_bare_name_is_a_server(node, tmp_path, typed, result):
+    write_files(tmp_path, {"localhost/file": b"x"})
+    terminal, device = os.openpty()
+    with open(terminal, "wb", buffering=0) as keyboard, open(device) as stdin:
+        keyboard.write(typed)
+        command = [*PROGRAM, "-c", node.config, "import", "localhost"]
+        done = subprocess.run(command, stdin=stdin, capture_output=True, text=True, cwd=tmp_path)
+    assert result in done.stdout + done.stderr
+
+
+def test_a_folder_joins_an_existing_bucket_only_if_that_is_named(node, tmp_path):
+    write_files(tmp_path, {"Family/tax": b"private"})
+    node.cli("bucket", "create", "family")
+    assert "add --bucket family" in imported(node, tmp_path / "Family").stderr
+    assert node.asked("GetBucketInfo?globalAlias=family")["objects"] == 0
+    until(lambda: not readers(node))
+
+
+def test_names_that_a_drive_cannot_tell_apart_and_replacements_are_reported(node, tmp_path):
+    write_files(tmp_path / "one", dict.fromkeys(("a", "b/file", "\u00e9/file", "\u00fc"), b"x"))
+    write_files(tmp_path / "two", dict.fromkeys(("a/file", "b", "e\u0301/file", "u\u0308"), b"y"))
+    assert imported(node, tmp_path / "one", "--bucket", "names").returncode == 0
+    report = json.loads(imported(node, tmp_path / "two", "--bucket", "names", "--json").stdout)
+    assert sorted(each["key"] for each in report["failures"]) == ["a/file", "b"]
+    assert [each["count"] for each in report["notes"] if "Unicode" in each["message"]] == [2]
+    write_files(tmp_path / "one", {"a": b"another"})
+    assert "has replaced" in imported(node, tmp_path / "one", "--bucket", "names").stdout
+
+
 def test_the_node_s_own_files_can_not_be_imported(node):
     report = json.loads(imported(node, node.directory, "--bucket", "own", "--json").stdout)
     assert {"meta/", "data/", "garage.toml"} <= {each["key"] for each in report["failures"]}
@@ -115,7 +145,7 @@ def test_a_quota_and_a_full_disk_stop_it_until_there_is_room(tmp_path):
         node.cli("bucket", "create", "big")
         for quota, cause in (("2", "quota is used up"), ("none", "cannot store the data")):
             node.cli("bucket", "set-quotas", "big", "--max-objects", quota)
-            done = imported(node, tmp_path / "big")
+            done = imported(node, tmp_path / "big", "--bucket", "big")
             assert done.returncode == 1 and cause in done.stderr
         subprocess.run(["mount", "-o", "remount,size=1g", disk], check=True)
         until(lambda: imported(node, tmp_path / "big").returncode == 0)

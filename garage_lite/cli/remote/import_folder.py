@@ -13,9 +13,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import ask
 from garage_lite.config.paths import typed_path
 from garage_lite.privileged.folder_reader import FolderReader, belongs_to_node
+from garage_lite.web.admin.api import ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import StartFolderImportRequest
@@ -24,14 +26,39 @@ _FOR_SERVERS: Final = ("users", "versions", "ignore_etags", "garage_admin", "reg
 
 
 def names_folder(context: Context) -> bool:
-    """A name such as `minio` can be both a folder and a host. With credentials, it is the host."""
+    """A name such as `minio` can be both a folder and a host. With credentials, it is the host.
+    At a terminal they can also be typed, so the user is asked."""
     path = typed_path(context.values["source"])
     is_path = path.startswith(("/", ".", "~"))
     if is_path or context.environ.get("SOURCE_ACCESS_KEY_ID"):
         return is_path
-    if not os.path.isdir(path) and ":" not in path:
-        print(f"There is no folder {path!r}, so it is taken for an S3 server.", file=sys.stderr)
-    return os.path.isdir(path)
+    if not os.path.isdir(path):
+        if ":" not in path:
+            print(f"There is no folder {path!r}, so it is taken for an S3 server.", file=sys.stderr)
+        return False
+    if not (sys.stdin.isatty() and re.fullmatch(r"[A-Za-z0-9_.:-]+/?", path)):
+        return True
+    with suppress(EOFError):
+        answer = ask(f"Is {path} the folder, or an S3 server? [F/s] ").strip().lower()
+        if answer in ("", "f", "folder", "s", "s3", "server"):
+            return not answer.startswith("s")
+    raise CommandFailed(f"Write ./{path} for the folder, or the server's whole URL.")
+
+
+async def require_own_bucket(api: Api, request: StartFolderImportRequest) -> None:
+    """A private folder must not land in a shared bucket that happens to have its name."""
+    name, reader = request["bucket"], request.get("reader")
+    if all(name not in each["globalAliases"] for each in await api.call(ops.ListBuckets({}))):
+        return
+    for each in await api.call(ops.ListImports()):
+        if reader and each["url"] == reader["name"]:
+            earlier = await api.call(ops.GetImport({"id": each["id"]}))
+            if any(bucket["name"] == name for bucket in earlier["buckets"]):
+                return
+    raise CommandFailed(
+        f"The bucket {name} exists, and others may be able to read it. To copy the folder into it,"
+        f" add --bucket {name}."
+    )
 
 
 def start_reader(context: Context) -> tuple[StartFolderImportRequest, Callable[[], None]]:

@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypedDict
 
-from garage_lite.cli.remote.import_folder import names_folder, start_reader
+from garage_lite.cli.remote.import_folder import names_folder, require_own_bucket, start_reader
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.cli.shell.inputs import ask, read_certificate, read_file
@@ -75,6 +75,8 @@ def _start_folder(context: Context) -> None:
 
     async def run(context: Context, api: Api) -> None:
         with _refusals():
+            if not context.values["bucket"]:
+                await require_own_bucket(api, request)
             job = await api.call(ops.StartFolderImport(request), named=False)
         unstarted.pop_all()
         await _show(context, api, job, None, pause=0.25)

@@ -78,7 +78,7 @@ SECTIONS: Final = {
             "Objects that the server encrypts (SSE-S3) can't be read without their cluster key.",
             ("list",),
         ),
-        "import": Entry("Copy buckets from another S3 server"),
+        "import": Entry("Copy a folder or another S3 server"),
         "import-status": Entry("Follow the latest import and show its report"),
         "mirror": Entry(
             "Copy buckets to another S3 server on a schedule",

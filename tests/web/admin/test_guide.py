@@ -36,7 +36,7 @@ def test_each_page_ends_with_a_link_to_the_next():
         ("iphone", "guide/phones"),
         ("immich", "guide/phones"),
         ("time machine", "guide/laptops"),
-        ("windows", "guide/laptops"),
+        ("windows", "guide/drive"),
     ],
 )
 def test_the_search_finds_the_guide_first(query, page):

@@ -48,7 +48,9 @@ def kernel(monkeypatch):
 
 def request_from(client, own, port=80, **headers):
     info = {"sockname": (own, port)}
-    return SimpleNamespace(remote=client, headers=headers, get_extra_info=info.get)
+    return SimpleNamespace(
+        method="GET", path="/", remote=client, headers=headers, get_extra_info=info.get
+    )
 
 
 def test_the_home_networks_addresses_come_first(kernel):
@@ -154,6 +156,8 @@ async def test_the_ports_of_a_node_with_a_domain(
     response = await ports._serve(request)
     assert response.status == status
     assert status == 200 or "http://garage.local:3903 or http://192.168.1.2:3903" in response.text
+    request.path = "/dav/bucket/file"  # A drive would take 404 for a deleted file.
+    assert (await ports._serve(request)).status == (200 if status == 200 else 403)
 
 
 def listeners(directory):

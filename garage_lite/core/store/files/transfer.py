@@ -26,7 +26,7 @@ from garage_lite.core.model.access.actions import DELETE_VERSION, LIST_VERSIONS
 from garage_lite.core.model.access.conditions import IF_NONE_MATCH
 from garage_lite.core.model.access.facts import ACL
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.file_dates import with_file_date
+from garage_lite.core.model.file_dates import Headers, with_file_date
 from garage_lite.core.model.lifecycle import rules_for
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
@@ -191,8 +191,12 @@ class Transfers(Scope):
         replace: bool,
         deleted: bool = False,
         copied: ObjectVersion | None = None,
+        defaults: Headers = (),
     ) -> int | None:
-        """Like `move`, but always by a copy and a deletion. The history keeps the old name."""
+        """Like `move`, but always by a copy and a deletion. The history keeps the old name.
+
+        The copy gets those of the headers `defaults` that the file lacks.
+        """
         version = await self._movable(key, target, new_key, replace, deleted)
         if version is None:
             return None
@@ -200,7 +204,9 @@ class Transfers(Scope):
         # A public ACL follows a renamed file, but never publishes a second file or another bucket.
         acl = restored_acl(self.bucket, version) if target.bucket.id == self.bucket.id else None
         if copied is None or copied.timestamp != version.timestamp:
-            await self._copy(key, version, target, new_key, acl=acl, replace=replace)
+            await self._copy(
+                key, version, target, new_key, acl=acl, replace=replace, defaults=defaults
+            )
         unchanged = WriteCondition(if_version=version)
         try:
             await self.store.objects.delete(
@@ -331,6 +337,7 @@ class Transfers(Scope):
         *,
         acl: str | None,
         replace: bool,
+        defaults: Headers = (),
     ) -> None:
         def require_unchanged(found: ObjectVersion) -> None:
             try:
@@ -342,11 +349,12 @@ class Transfers(Scope):
             raise NotTransferred(Reason.CUSTOMER_KEY)
         is_encrypted = version.meta.encryption is not None
         is_marker = key.endswith(b"/") and not version.size
+        added = [each for each in defaults if each[0] not in dict(version.headers)]
         request = CopyRequest(
             CopySource(self.bucket.id, key, authorize=require_unchanged),
             target.bucket,
             new_key,
-            headers=with_file_date(version.headers, version.mtime_ms),
+            headers=with_file_date((*version.headers, *added), version.mtime_ms),
             guard=None if replace and not is_marker else WriteCondition(if_none_match=ANY),
             acl=acl,
             sse_s3=is_encrypted,

@@ -120,6 +120,10 @@ class Tree(Files):
             return None
         return not folder or await self._has_key(folder)
 
+    async def is_empty(self, folder: bytes) -> bool:
+        """Return whether a folder has at most its marker. Raises AccessDenied."""
+        return not (await self.list_below(folder, folder, 1)).entries
+
     async def _has_key(self, folder: bytes, after: bytes = b"") -> bool:
         page = await self.store.listing.objects(self.bucket.id, prefix=folder, after=after, limit=1)
         return bool(page.entries)

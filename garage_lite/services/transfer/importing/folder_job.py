@@ -13,6 +13,7 @@ from contextlib import aclosing, closing
 from decimal import Decimal
 from functools import partial
 from typing import Final
+from unicodedata import normalize
 
 from blake3 import blake3
 
@@ -21,6 +22,7 @@ from garage_lite.core.limits import OBJECT_BYTES_MAX
 from garage_lite.core.model import tags
 from garage_lite.core.model.file_dates import FILE_DATE_HEADER
 from garage_lite.core.model.objects import IMPORTED, ObjectVersion
+from garage_lite.core.store.files.selection import parent_of, paths_to
 from garage_lite.core.store.objects.requests import ANY, PutRequest, WriteCondition
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import code_of, coded
@@ -59,6 +61,15 @@ _UNCLEAN: Final = coded(
     "import.unclean",
     "The disk was not ejected after its last use, so its newest files may be missing. Connect it"
     " to a Linux computer, eject it, and import again.",
+)
+_REPLACED: Final = coded("import.replaced", "It has replaced an earlier file of this name.")
+_CLASH: Final = coded(
+    "import.clash", "A file and a folder would have the same name here. Rename one of them."
+)
+_LOOKS_ALIKE: Final = coded(
+    "import.looks_alike",
+    "Its path also exists here in another Unicode form. Both are kept. Rename one, because some"
+    " programs show only one of them.",
 )
 
 
@@ -139,6 +150,9 @@ async def _close_disk(context: ImportContext, volume: str) -> None:
 class FileDestination(LocalDestination):
     """Compares by size and date, because a file has no ETag."""
 
+    _checked = b""
+    """The folder of the last new file. No file has its name, or that of a folder above it."""
+
     async def listing(self) -> AsyncGenerator[History, None]:
         """Yield nothing. Files come in no order, so `store` reads each key's version itself."""
         for history in list[History]():
@@ -182,6 +196,8 @@ class FileDestination(LocalDestination):
                     return None
             if not (is_ours or options.overwrite):
                 raise ObjectConflict(CONFLICT)
+        else:
+            await self._locally(partial(self._check_new_name, key, transfer))
         if not options.overwrite:
             await self._check_null_version(entry.key)
 
@@ -198,7 +214,25 @@ class FileDestination(LocalDestination):
                 await self._target.objects.put(request)
 
         await self._locally(put)
+        if current is not None and current.size:
+            transfer.note(_REPLACED)
         return entry.size
+
+    async def _check_new_name(self, key: bytes, transfer: KeyTransfer) -> None:
+        """On a drive, a folder hides a file of its name, and two Unicode forms look the same."""
+        for path in [each for each in paths_to(key) if not self._checked.startswith(each)] or [key]:
+            if await self._exists(path.removesuffix(b"/") if path.endswith(b"/") else path + b"/"):
+                raise ObjectError(_CLASH)
+            name = path.removeprefix(parent_of(path)).decode()
+            for other in {normalize("NFC", name), normalize("NFD", name)} - {name}:
+                if await self._exists(parent_of(path) + other.encode()):
+                    transfer.note(_LOOKS_ALIKE)
+        self._checked = parent_of(key)
+
+    async def _exists(self, path: bytes) -> bool:
+        if not path.endswith(b"/"):
+            return any(await self._target.objects.heads(self._bucket_id, [path]))
+        return bool((await self._listing.objects(self._bucket_id, prefix=path, limit=1)).entries)
 
     async def _has_same_bytes(self, body: SourceBody, version: ObjectVersion) -> bool:
         """Read both sides. A version that is damaged or needs an SSE-C key counts as different."""

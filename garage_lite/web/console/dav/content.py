@@ -96,8 +96,10 @@ class _Upload(RequestBody):
 
 
 def type_headers(name: Name) -> Headers:
-    """The name decides, because drives send one type for all files, or none."""
-    return (("content-type", media_type(None, name.path)),)
+    """The name decides, because drives send one type for all files, or none. A temporary file has
+    no type until it is moved to its real name."""
+    kind = media_type(None, name.path)
+    return () if kind == UNKNOWN else (("content-type", kind),)
 
 
 async def put(request: DavRequest) -> HttpResponse:

@@ -123,7 +123,8 @@ class Locks:
         for each in [one for one in self._at.get(lock.place, ()) if one.seconds_left(now_s) <= 0]:
             self.remove(each)
         while self._size + lock.size > LOCKS_BYTES_MAX:
-            self.remove(next(iter(max(self._of_person.values(), key=len))))
+            most = max(self._of_person.values(), key=len)
+            self.remove(next(iter(most)))
         lock.used_s = now_s
         self._at.setdefault(lock.place, []).append(lock)
         self._of_person.setdefault(lock.person, {})[lock] = None

@@ -21,6 +21,7 @@ from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.web.admin.protocol.context import FOLDER_JOBS
+from garage_lite.web.console.dav.content import type_headers
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.request import DavRequest, Target, place_of
 from garage_lite.web.http.response import HttpResponse
@@ -148,10 +149,11 @@ def _require_success(record: Record) -> None:
 
 
 async def _remove(request: DavRequest, name: Name, *, is_conditional: bool = False) -> None:
-    if name.is_folder:
+    """An empty folder gets no job, so that the bin shows a client's `rm -r` as one deletion."""
+    if name.is_folder and not await name.files.is_empty(name.key):
         return await (await _Jobs.of(request)).delete(name)
-    condition = request.condition(name) if is_conditional else None
-    (result,) = await name.files.delete([name.path], condition)
+    condition = request.condition(name) if is_conditional and name.version else None
+    (result,) = await name.files.delete([name.key], condition)
     if isinstance(result, CallerError):
         raise result
 
@@ -228,7 +230,10 @@ async def transfer(request: DavRequest) -> HttpResponse:
             await target.files.require_delete(target.key)
             target.files.rights.require_list(target.key)
         # The folder hides the new file until it is gone. It stays if the file can't be stored.
-        await (files.move_current if is_move else files.copy)(*names, replace=replace)
+        if is_move:
+            await files.move_current(*names, replace, defaults=type_headers(target))
+        else:
+            await files.copy(*names, replace=replace)
         if target.is_folder:
             await _remove(request, target)
     if is_move:

@@ -57,6 +57,20 @@ def test_a_deletion_goes_to_the_bin_and_leaves_the_folder(space, console):
     assert [each["key"] for each in deleted] == ["one/file", "two/deep/file"]
 
 
+def test_a_folder_that_is_deleted_file_by_file_is_one_row_of_the_bin(space, console):
+    space.store("trip/a/1", "trip/a/2", "trip/b/1")
+    for path in ("trip/a/1", "trip/a/2", "trip/a", "trip/b/1", "trip/b", "trip"):
+        space.dav.ok("DELETE", path)
+    rows = console.ask("GET", f"/api/objects/{space.id}/bin")["entries"]
+    assert [(each["name"], each["files"]) for each in rows] == [("trip/", 3)] and not space.keys()
+
+
+def test_a_save_by_rename_keeps_the_media_type(space):
+    space.dav.ok("PUT", "page.html", b"old")
+    replay(space.drive(AGENTS[office]), office, "page.html", b"new")
+    assert space.s3("head_object", Key="page.html")["ContentType"].startswith("text/html")
+
+
 def test_explorers_date_reaches_every_reader_and_every_copy(space, console, tmp_path):
     dav, at = space.drive(EXPLORER), f"/api/objects/{space.id}"
     dav.ok("MKCOL", "old")
