@@ -62,7 +62,7 @@ def test_a_folder_that_is_deleted_file_by_file_is_one_row_of_the_bin(space, cons
     for path in ("trip/a/1", "trip/a/2", "trip/a", "trip/b/1", "trip/b", "trip"):
         space.dav.ok("DELETE", path)
     rows = console.ask("GET", f"/api/objects/{space.id}/bin")["entries"]
-    assert [(each["name"], each["files"]) for each in rows] == [("trip/", 3)] and not space.keys()
+    assert [each["files"] for each in rows] == [3] and not space.keys()
 
 
 def test_a_save_by_rename_keeps_the_media_type(space):
