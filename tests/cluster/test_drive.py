@@ -53,7 +53,7 @@ def test_the_quorum_is_lost_before_each_request_of_each_save(tmp_path_factory):
     """All saves share one outage. Each has come to another request when it begins."""
     with three_nodes(tmp_path_factory) as ((first, *others), space):
         cases = [
-            (h, n) for h, steps in ((explorer, 7), (finder, 5), (office, 11)) for n in range(steps)
+            (h, n) for h, steps in ((explorer, 7), (finder, 11), (office, 11)) for n in range(steps)
         ]
         barrier = Barrier(len(cases) + 1, timeout=180)
 
