@@ -8,7 +8,8 @@ files, and each link that was going to follow:
 Jobs in one place exclude each other, so what was renamed into the new folder before that timestamp
 came from the old one. Any node writes this setting. A note that is lost only causes a question.
 
-A drive notes each move of a folder here too, until it has ended (web/console/dav/moves.py).
+A drive notes each move of a folder here too, until it has ended (web/console/dav/moves.py). If
+both notes are lost, repeating the move with `Overwrite: T` replaces the files that have moved.
 """
 
 from __future__ import annotations
