@@ -60,7 +60,7 @@ def parse_arguments(words: "list[str]") -> "tuple[argparse.Namespace, list[str]]
         default=[],
         type=_long_parts,
         metavar="PART,...",
-        help="run the long tier instead, or only these parts of it (see testing.md)",
+        help="run the long tier instead, or only these parts of it (see docs/testing.md)",
     )
     test.add_argument(
         "--selection",

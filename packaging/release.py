@@ -14,7 +14,7 @@
 Signing writes `<file>.update` beside each product, which contains it, and `garage-lite.update`,
 which lists all of them. A single-file program also gets `<file>.no-way-back.update`, for the
 console of a version with an older data format. A container image is not an update, so it is
-skipped. See garage_lite/web/manual/releasing.md.
+skipped. See docs/releasing.md.
 """
 
 from __future__ import annotations

@@ -518,7 +518,7 @@ MAY_DEFINE_SHARED_NAMES = {
 
 
 def test_tests_have_no_copies_of_the_shared_helpers() -> None:
-    """Use those that testing.md describes. Name a function that does something else after that."""
+    """Use those in docs/testing.md. Name a function that does something else after that."""
     found = {
         file.path: names
         for file in summaries("tests")

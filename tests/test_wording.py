@@ -74,7 +74,7 @@ def test_the_search_finds_a_match(code):
 
 @pytest.mark.tier("medium")
 def test_code_matches_no_message_by_its_wording():
-    """Give the message a code, and test `code_of`. See "Adding an error" in recipes.md."""
+    """Give the message a code, and test `code_of`. See "Adding an error" in docs/recipes.md."""
     paths = [*SOURCE.rglob("*.py"), *(p for p in SOURCE.rglob("*.js") if "vendor" not in p.parts)]
     texts = {path.relative_to(SOURCE).as_posix(): path.read_text("utf-8") for path in paths}
     shared = {name for text in texts.values() for name in CONSTANT.findall(text) if name[0] != "_"}

@@ -1,4 +1,4 @@
-# garage_lite/web/manual/releasing.md lists the secrets and variables that a release needs.
+# docs/releasing.md lists the secrets and variables that a release needs.
 name: CI
 
 on:

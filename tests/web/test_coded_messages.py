@@ -105,7 +105,7 @@ def test_matching_is_bounded():
 
 
 def test_the_catalog_of_wordings_gets_no_new_entry():
-    """Give a new or reworded message a code. See "Adding an error" in recipes.md."""
+    """Give a new or reworded message a code. See "Adding an error" in docs/recipes.md."""
     # The file has a short hash of each older message, and never grows.
     allowed = (Path(__file__).parent / "wordings.txt").read_text().split()
     digests = {blake2b(each.encode(), digest_size=3).hexdigest(): each for each in catalog("fr")}

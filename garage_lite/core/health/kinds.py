@@ -2,7 +2,7 @@
 
 A kind is declared once, at the top level of a module that every node imports: by a service beside
 its admin operations, and for the node and the cluster in conditions.py. Its texts are
-`alert.NAME.text`, `.safe` and `.ended` in web/locales/. See the manual's recipes.
+`alert.NAME.text`, `.safe` and `.ended` in web/locales/. See docs/recipes.md.
 """
 
 from __future__ import annotations
