@@ -7,6 +7,8 @@ methods `pack` and `unpack` is stored as they say.
 A field that has its default is left out, so a new field changes nothing until it is used. That
 matters because versions 0.3.0 and older refuse most fields that they don't know. For the same
 reason a default must never change. `stored` names the fields that those versions can't do without.
+Version 0.3.0 reports a mirror's record that it refuses as damaged, but deletes that of a folder job
+or a bucket job.
 
 Unknown fields are kept. A record that has some is an instance of a subclass that holds them, which
 `dataclasses.replace` and `_replace` preserve. It is equal to the same record without them.
