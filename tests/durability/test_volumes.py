@@ -139,11 +139,12 @@ def test_the_manuals_copy_on_exfat_is_restored_for_the_nodes_user(tmp_path):
         machine.call("PUT", "large", OBJECTS["large"])
         meta, data = machine.directory / "meta", machine.directory / "data"
         subprocess.run(["chown", "-R", str(OTHER_USER), meta, data], check=True)
-        machine.follow(*examples("backup.md", "A snapshot and a copy of the data directory"))
+        copy, back = examples("backup.md", "A snapshot and a copy of the data directory")
+        machine.follow(copy)
         machine.stop()
         for lost in (meta / "metalog", data):
             lost.rename(tmp_path / f"old-{lost.name}")
-        *restore, start = examples("recovery.md", "A single node lost its metadata")[1]
+        *restore, start = back
         machine.follow(restore)
         for top in (meta / "metalog", data):
             assert {path.stat().st_uid for path in (top, *top.rglob("*"))} == {OTHER_USER}

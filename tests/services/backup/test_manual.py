@@ -1,4 +1,4 @@
-"""Runs the commands of the manual's backup and recovery pages against real processes."""
+"""Runs the commands of the manual's backup and restore pages against real processes."""
 
 import contextlib
 import json
@@ -19,7 +19,6 @@ from tests.waiting import until
 from tests.web.admin.schema_check import Checker
 
 COPY_BY_HAND = "A snapshot and a copy of the data directory"
-LOST_METADATA = "A single node lost its metadata"
 
 
 class RecordingWriter(Writer):
@@ -71,10 +70,10 @@ def test_a_backup_made_under_load_restores_on_an_empty_machine(machine):
                 *examples("backup.md", "Scheduled backups")
             )
             assert "intact" in machine.follow(*examples("backup.md", "Verify"))
-    in_place, elsewhere, _packaged = examples("backup.md", "Restore")
+    in_place, elsewhere, _packaged = examples("guide/restore-box.md", "In a shell")
     machine.wipe()
     assert "intact" in machine.follow(*examples("backup.md", "Verify"))
-    for lines in (in_place, examples("recovery.md", LOST_METADATA)[0], elsewhere):
+    for lines in (in_place, elsewhere):
         machine.wipe()
         machine.follow(lines)
         check()
@@ -194,7 +193,7 @@ def failing(program, directory):
 
 def test_a_second_snapshot_and_copy_restore_and_leave_the_first_whole(machine, tmp_path):
     settings = machine.config.read_text()
-    (lines,) = examples("backup.md", COPY_BY_HAND)
+    lines, restore = examples("backup.md", COPY_BY_HAND)
     machine.call("PUT", "quiet9000", bytes(8000))
     machine.follow(lines)
     first = files_of(machine.usb / "copy")
@@ -209,5 +208,5 @@ def test_a_second_snapshot_and_copy_restore_and_leave_the_first_whole(machine, t
     assert "Snapshot block hold" in machine.cli("worker", "list")
     machine.wipe()
     machine.config.write_text(settings)
-    machine.follow(examples("recovery.md", LOST_METADATA)[1])
+    machine.follow(restore)
     check()
