@@ -27,7 +27,7 @@ from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.mesh import clock_monitor
 from garage_lite.core.net.mesh.link_table import PeerView
 from garage_lite.core.store.keyring.service import KeyStatus
-from garage_lite.core.wire.clock_skew import median
+from garage_lite.core.wire.clock_skew import nearest_median
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import (
     is_catching_up,
@@ -105,7 +105,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         if recovery and context.clock.now_ms() - recovery[0] < _RECENT_MS
         else None,
         emptied_disks=_emptied_disks(context),
-        skew_seconds=-median([0, *skews]) / 1e6,
+        skew_seconds=-nearest_median(skews or [0]) / 1e6,
         clock_holds_writes=not context.cluster.clock_is_sane(),
         seconds_since_undervoltage=voltage.seconds_since_low() if voltage else None,
         damaged_blocks=context.workers.scrub.state.corruptions,

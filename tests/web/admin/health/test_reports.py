@@ -6,6 +6,7 @@ import errno
 import os
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 from blake3 import blake3
@@ -25,7 +26,7 @@ from garage_lite.core.workers.block import presence
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.event_messages import message_of, sample_message
 from garage_lite.web.admin.handlers.health import FaultProbe
-from garage_lite.web.admin.handlers.health_probes import live_copies
+from garage_lite.web.admin.handlers.health_probes import live_copies, observe
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
@@ -276,6 +277,16 @@ async def test_a_disk_without_room_for_a_block_does_not_take_writes(lone, room, 
     assert not found["safety"]["writable"]
     assert (await lone.do("GetClusterHealth"))["status"] == "degraded"
     assert await FaultProbe(lone.context).any()
+
+
+@pytest.mark.parametrize(
+    ("peers_ahead", "reported"),
+    [([90], -90), ([0, 90], 0), ([90, 92], -90), ([0, 0, 300], 0), ([], 0)],
+)
+async def test_the_whole_difference_between_clocks_is_reported(lone, peers_ahead, reported):
+    await lay_out(lone, "z")
+    mesh = MagicMock(skews_us=lambda: [seconds * 10**6 for seconds in peers_ahead])
+    assert (await observe(replace(lone.context, mesh=mesh))).skew_seconds == reported
 
 
 async def test_a_distrusted_clock_does_not_take_writes(lone, monkeypatch):
