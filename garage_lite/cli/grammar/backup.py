@@ -31,7 +31,7 @@ COMMANDS: Final = (
     command(
         "backup create",
         "Back up a node or a cluster, as a new generation in a destination",
-        _DESTINATION,
+        Positional("DEST", "A backup folder, or https://SERVER/BUCKET/PREFIX", kind="file"),
         *_SETTINGS,
         flag("--verify", "Also verify the data that is already there, and replace what is damaged"),
         _FORCE,
@@ -59,7 +59,9 @@ COMMANDS: Final = (
     command(
         "backup restore",
         "Restore a backup to an empty, stopped node",
-        _DESTINATION,
+        Positional(
+            "DEST", "A folder, https://SERVER/BUCKET/PREFIX or a recovery code", kind="file"
+        ),
         value_option("--to", "TIME", "Restore the newest generation at or before this time"),
         value_option(
             "--into", "DIR", "Restore to this directory instead of the original paths", kind="file"
