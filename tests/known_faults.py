@@ -47,7 +47,7 @@ KNOWN_FAULTS: Final = (
     ),
     Promise(
         "collapse near 10 million objects",
-        "A read decodes as few blocks among many rows as among few (tests/bench/scale.py: 10 M).",
+        "A read decodes as few blocks among many rows as among few.",
         (
             f"{DISK}/lsm/test_many_rows.py::"
             "test_a_read_decodes_as_few_blocks_among_many_rows_as_among_few",

@@ -21,7 +21,7 @@ from garage_lite.system import (
     raise_open_files_limit,
     release_program_pages,
 )
-from tests.bench.report import Processes
+from tests.bench.usage import Processes
 from tests.waiting import until_async
 
 MIB = 1 << 20

@@ -1,4 +1,4 @@
-"""Benchmarks that compare a node's resource use with its targets. Run manually, never in CI."""
+"""The benchmarks behind the manual's page "Measured figures". They are run by hand."""
 
 import sys
 from pathlib import Path

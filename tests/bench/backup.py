@@ -1,14 +1,12 @@
-"""Measures a first encrypted backup and a full restore. backup_targets.py has the other loads.
+"""Measures a first encrypted backup and a full restore.
 
     python -m tests.bench.backup DIRECTORY cpu --megabytes 1000
     python -m tests.bench.backup DIRECTORY link --megabytes 400
     python -m tests.bench.backup DIRECTORY scale --objects 100000 1000000
-    python -m tests.bench.backup DIRECTORY cluster --objects 10000
 
 cpu     a first backup and a full restore of 200 KB objects take at most restic's CPU time
 link    a backup to a friend over 200 ms and 50 Mbps uses 85 % of the link
 scale   the node stays within 128 MiB, and the time grows linearly
-cluster the time and memory of a backup by one of three nodes
 
 DIRECTORY must not exist, and is removed afterwards.
 """
@@ -22,7 +20,6 @@ import shutil
 import subprocess
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from garage_lite.config import load
@@ -31,9 +28,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.bench.report import AnonymousPeak, Processes
-from tests.cluster.load import BUCKET, ask, client_of
-from tests.cluster.processes import process_cluster
+from tests.bench.usage import AnonymousPeak, Processes
 from tests.objects import put
 from tests.process import PROGRAM, NodeProcess, free_ports
 from tests.waiting import until
@@ -180,7 +175,7 @@ def behind_slow_link(node):
     line = next(each for each in text.splitlines() if each.startswith("rpc_public_addr"))
     node.config.write_text(text.replace(line, f'rpc_public_addr = "127.0.0.1:{port}"'))
     addresses = f"127.0.0.1:{port}", line.split('"')[1]
-    command = [sys.executable, "-m", "tests.bench.link_proxy", *addresses, f"--mbps={LINK_MBPS}"]
+    command = [sys.executable, "-m", "tests.cluster.link_proxy", *addresses, f"--mbps={LINK_MBPS}"]
     with subprocess.Popen([*command, "--delay-ms=100"]) as proxy:
         try:
             yield
@@ -218,29 +213,11 @@ def scale(directory, asked):
             shutil.rmtree(path)
 
 
-def in_cluster(directory, asked):
-    with process_cluster(directory) as cluster:
-        cluster.start()
-        node = cluster.nodes[0]
-        assert ask(node, cluster.key, "PUT").status == 200
-
-        def put_some(first):
-            with contextlib.closing(client_of(node, cluster.key)) as client:
-                for number in range(first, asked.objects[0], 16):
-                    body = os.urandom(SMALL_BYTES)
-                    client.put(BUCKET, str(number), body)
-
-        with ThreadPoolExecutor(16) as threads:
-            list(threads.map(put_some, range(16)))
-        scheduled_backup(node, directory / "backup")
-
-
 def main():
     loads = {
         "cpu": compare_cpu,
         "link": use_link,
         "scale": scale,
-        "cluster": in_cluster,
     }
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter

@@ -1,26 +1,22 @@
-"""Measure what the file browser's first screens cost a node, with and without its file index.
+"""Measure what the file browser's first screens cost a node.
 
     python -m tests.bench.browsing DIRECTORY
 
 `DIRECTORY` is a node that `tests.bench.household` has generated, and the benchmark runs on a copy
-of it. Figures are CPU time of the node. A release without the index skips what it does not have.
+of it. Figures are CPU time of the node.
 """
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import itertools
 import time
 from collections.abc import Callable
 from pathlib import Path
-from urllib.parse import quote
 
 from tests.bench.household import BUCKET, FLAT_FOLDER, Console, Household, files, running_copy
-from tests.bench.wire import Request, drive, request
 
 REPEATS = 3
-PUTS, CONNECTIONS, ROUNDS = 10_000, 64, 3
 
 
 def stretches(console: Console, path: str, **query: object) -> list[dict]:
@@ -47,14 +43,14 @@ def sstable_bytes(node: Household) -> int:
     return sum(each.stat().st_size for each in node.directory.rglob("segment-*"))
 
 
-def screens(node: Household, console: Console, has_index: bool) -> None:
-    base, repeats = f"/api/objects/{node.bucket_id}", REPEATS if has_index else 1
+def screens(node: Household, console: Console) -> None:
+    base = f"/api/objects/{node.bucket_id}"
 
     def show(name: str, route: str, **query: object) -> None:
         found: list[dict] = []
         query["screen"] = 1
-        cpu = cpu_of(node, lambda: found.extend(stretches(console, base + route, **query)), repeats)
-        read = sum(each["read"] for each in found) // repeats
+        cpu = cpu_of(node, lambda: found.extend(stretches(console, base + route, **query)))
+        read = sum(each["read"] for each in found) // REPEATS
         each = cpu / node.count * 1e6
         print(f"{name:<34}{cpu:7.3f} CPU-s {each:6.2f} µs a file {read:8} rows read", flush=True)
 
@@ -69,60 +65,23 @@ def screens(node: Household, console: Console, has_index: bool) -> None:
     last = max(each.key for each in files(node.count) if not each.is_deleted)
     show("search for the last name", "/sorted", folder="", search=last.rpartition("/")[2])
     show("search for a common word", "/sorted", folder="", search="jpg")
-    if has_index:
-        print(f"{'top folder with sizes':<34}{cpu_of(node, top_folder):7.3f} CPU-s", flush=True)
-
-
-def small_puts(node: Household, console: Console) -> None:
-    """Alternate between two new versioned buckets, of which a person has opened one."""
-    spent = {"unopened": 0.0, "opened": 0.0}
-    rights = {"read": True, "write": True, "owner": True}
-    for name in spent:
-        bucket = node.asked("CreateBucket", {"globalAlias": name})["id"]
-        node.asked("SetBucketVersioning", {"bucketId": bucket, "enabled": True})
-        allowed = {"bucketId": bucket, "accessKeyId": node.key.access_key, "permissions": rights}
-        node.asked("AllowBucketKey", allowed)
-    console.get(f"/api/objects/{bucket}/sorted", folder="")
-    names = [each.key for each in itertools.islice(files(node.count), PUTS * ROUNDS)]
-
-    signer, body = node.signer(node.key), bytes(1000)
-    digest, dated = hashlib.sha256(body).hexdigest(), {"x-amz-meta-mtime": "1700000000.5"}
-
-    def put(bucket: str, key: str) -> Request:
-        path = quote(f"/{bucket}/{key}")
-        return Request(
-            request("PUT", path, signer.sign("PUT", path, "", digest, dated), body), body
-        )
-
-    for start, name in itertools.product(range(0, len(names), PUTS), spent):
-        requests, before = (
-            [put(name, key) for key in names[start : start + PUTS]],
-            node.cpu_seconds(),
-        )
-        drive(("127.0.0.1", node.s3_port), CONNECTIONS, requests)
-        wait_until_idle(node)
-        spent[name] += node.cpu_seconds() - before
-    for name, cpu in spent.items():
-        print(f"PUT of 1 KB, {name + ' bucket':<21}{cpu / len(names) * 1e6:7.0f} µs", flush=True)
+    print(f"{'top folder with sizes':<34}{cpu_of(node, top_folder):7.3f} CPU-s", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     parser.add_argument("directory", type=Path)
     parser.add_argument("--first-port", type=int)
-    parser.add_argument("--without-index", action="store_true", help="for an earlier release")
     options = parser.parse_args()
     with running_copy(options.directory, options.first_port) as node:
-        console, has_index = node.console(), not options.without_index
+        console = node.console()
         wait_until_idle(node)
-        if has_index:
-            size, before = sstable_bytes(node), node.cpu_seconds()
-            console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
-            wait_until_idle(node)
-            grown = (sstable_bytes(node) - size) / 1e6
-            print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")
-        screens(node, console, has_index)
-        small_puts(node, console)
+        size, before = sstable_bytes(node), node.cpu_seconds()
+        console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
+        wait_until_idle(node)
+        grown = (sstable_bytes(node) - size) / 1e6
+        print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")
+        screens(node, console)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.filling import apart, compacted, opened, version_id
-from tests.bench.report import Processes
+from tests.bench.usage import Processes
 from tests.process import Key, NodeProcess
 from tests.sigv4 import Client
 from tests.waiting import until

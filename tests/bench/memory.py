@@ -27,7 +27,7 @@ from pathlib import Path
 
 from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.bench.household import BUCKET, Household, files, stopped_copy
-from tests.bench.report import Processes
+from tests.bench.usage import Processes
 from tests.process import NodeProcess
 from tests.sigv4 import Client
 from tests.waiting import until

@@ -18,22 +18,18 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import itertools
 import os
 import shlex
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.bench.cluster import new_objects
-from tests.bench.report import Processes
-from tests.bench.slow_cluster import BUCKET, start_proxy
-from tests.bench.wire import drive
-from tests.cluster.load import client_of
-from tests.cluster.processes import ClusterNode, ProcessCluster, start_together
+from tests.bench.loads import send, signed
+from tests.bench.servers import ProgramNode, Server, running_nodes
+from tests.bench.usage import Processes
+from tests.cluster.slow_links import start_proxy
 from tests.cluster.uplinks import Home, homes_with_uplinks
 from tests.process import PROGRAM, free_ports
 from tests.waiting import until
@@ -58,35 +54,25 @@ def loads(total: int) -> dict[str, Load]:
     }
 
 
-class ProgramNode(ClusterNode):
-    """A node that runs any compatible program."""
-
-    program: Sequence[str] = PROGRAM
-
-    def _command(self) -> list[str]:
-        return [*self.machine.prefix, *self.program, "-c", str(self.config)]
-
-    def data_bytes(self) -> int:
-        total = 0
-        for folder, _, names in os.walk(self.directory / "data"):
-            for name in names:
-                with contextlib.suppress(FileNotFoundError):
-                    status = Path(folder, name).stat()
-                    total += min(status.st_size, status.st_blocks * 512)
-        return total
+def data_bytes(node: ProgramNode) -> int:
+    total = 0
+    for folder, _, names in os.walk(node.directory / "data"):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                status = Path(folder, name).stat()
+                total += min(status.st_size, status.st_blocks * 512)
+    return total
 
 
 @contextlib.contextmanager
-def running(
+def nodes_in(
     directory: Path, homes: Sequence[Home], asked: argparse.Namespace, round_trip_ms: float
-) -> Iterator[ProcessCluster]:
-    """Start one node in each home, and create a key and a bucket."""
+) -> Iterator[list[ProgramNode]]:
+    """Configure one node in each home, and run the proxies that delay their links."""
     with contextlib.ExitStack() as undo:
         nodes = []
         for number, home in enumerate(homes):
-            (directory / str(number)).mkdir()
-            node = ProgramNode(directory / str(number), home.machine, 3, secret="5e" * 32)
-            node.program = asked.program
+            node = ProgramNode(asked.program, directory / str(number), home.machine, 3)
             nodes.append(node)
             home.use_congestion_control(asked.congestion)
             if not round_trip_ms:
@@ -98,32 +84,7 @@ def running(
             proxy = start_proxy(home.machine, public, target, round_trip_ms / 2, 2 * asked.mbps, 0)
             undo.callback(proxy.wait)
             undo.callback(proxy.kill)
-        cluster = ProcessCluster(nodes)
-        undo.callback(cluster.stop)
-        set_up(cluster)
-        yield cluster
-
-
-def set_up(cluster: ProcessCluster) -> None:
-    """Like `ProcessCluster.start`, which waits by means that only Garage Lite has."""
-    nodes = first, *_ = cluster.nodes
-    start_together(nodes)
-    for node, peer in itertools.combinations(nodes, 2):
-        cluster.until(partial(connects, node, peer))
-    cluster.until_connected()
-    first.apply_layout(1, *(node.role(f"home{number}") for number, node in enumerate(nodes)))
-    cluster.until(lambda: all(node.asked("GetClusterLayout")["version"] for node in nodes))
-    cluster.until(lambda: all(n.asked("GetClusterHealth")["status"] == "healthy" for n in nodes))
-    cluster.key = first.create_key("bench")
-    with contextlib.closing(client_of(first, cluster.key)) as client:
-        reply = client.call("PUT", BUCKET)
-    assert reply.status == 200, reply
-
-
-def connects(node: ClusterNode, peer: ClusterNode) -> bool:
-    """Try to connect two nodes. That fails until the peer's proxy listens."""
-    (result,) = node.asked("ConnectClusterNodes", [f"{peer.id()}@{peer.settings['public']}"])
-    return result["success"]
+        yield nodes
 
 
 def sent_when_quiet(homes: Sequence[Home]) -> list[int]:
@@ -137,21 +98,24 @@ def sent_when_quiet(homes: Sequence[Home]) -> list[int]:
 
 
 def measure(
-    cluster: ProcessCluster, homes: Sequence[Home], name: str, asked: argparse.Namespace
+    server: Server,
+    nodes: Sequence[ProgramNode],
+    homes: Sequence[Home],
+    name: str,
+    asked: argparse.Namespace,
 ) -> str:
     """Run one load, and return its figures as a line."""
-    nodes, load = cluster.nodes, loads(asked.megabytes * 10**6)[name]
+    load = loads(asked.megabytes * 10**6)[name]
     count = max(asked.megabytes * 10**6 // load.size, load.connections)
     total = count * load.size
-    client = client_of(nodes[0], cluster.key)
-    requests = new_objects(client, name, count, load.size)
+    requests = [signed(server.client, "PUT", f"{name}/{n}", load.size) for n in range(count)]
     before = [home.sent_bytes() for home in homes]
-    goals = {node: node.data_bytes() + total for node in nodes}
+    goals = {node: data_bytes(node) + total for node in nodes}
     began = time.perf_counter()
-    drive((client.connection.host, client.connection.port), load.connections, requests)
+    send(server.client, load.connections, requests)
     answered = time.perf_counter()
     until(
-        lambda: all(node.data_bytes() >= goal for node, goal in goals.items()),
+        lambda: all(data_bytes(node) >= goal for node, goal in goals.items()),
         LAST_COPY_SECONDS_MAX,
         pause=0.1,
     )
@@ -182,11 +146,12 @@ def main() -> None:
         with (
             tempfile.TemporaryDirectory() as directory,
             homes_with_uplinks(3, asked.mbps) as homes,
-            running(Path(directory), homes, asked, round_trip_ms) as cluster,
+            nodes_in(Path(directory), homes, asked, round_trip_ms) as nodes,
+            running_nodes(nodes) as server,
         ):
             sent_when_quiet(homes)
             for name in asked.loads:
-                print(measure(cluster, homes, name, asked), flush=True)
+                print(measure(server, nodes, homes, name, asked), flush=True)
 
 
 if __name__ == "__main__":

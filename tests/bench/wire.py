@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 import selectors
 import socket
-import ssl
-import time
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -18,21 +16,11 @@ RECEIVE_BYTES = 256 * 1024
 SEND_BYTES = 1024 * 1024
 STALLED_SECONDS = 120
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)\r\n", re.IGNORECASE)
-_ETAG = re.compile(rb"\r\netag: *(\S+)\r\n", re.IGNORECASE)
 
 
 class Request(NamedTuple):
     head: bytes
     body: bytes = b""
-    label: str = ""
-
-
-class Answer(NamedTuple):
-    label: str
-    seconds: float
-    """Time from the first byte sent to the last byte received."""
-    etag: str
-    body_bytes: int
 
 
 class BadAnswer(Exception):
@@ -50,18 +38,15 @@ def request(method: str, target: str, headers: dict[str, str], body: bytes = b""
 class _Connection:
     """A socket that sends requests one at a time."""
 
-    def __init__(self, address: tuple[str, int], tls: ssl.SSLContext | None) -> None:
+    def __init__(self, address: tuple[str, int]) -> None:
         self.socket = socket.create_connection(address)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls is not None:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=address[0])
         self.socket.setblocking(False)
         self.current: Request | None = None
         self.unsent: list[memoryview] = []
         self.head = b""
         self.missing: int | None = None
         """Bytes of the response body still to come, or None until the headers are complete."""
-        self.began = 0.0
         self.length = 0
 
     def begin(self, request: Request) -> None:
@@ -69,7 +54,6 @@ class _Connection:
         small = len(request.body) < SEND_BYTES
         parts = [request.head + request.body] if small else [request.head, request.body]
         self.unsent = [memoryview(part) for part in parts]
-        self.began = time.perf_counter()
         self.send()
 
     def send(self) -> bool:
@@ -77,18 +61,15 @@ class _Connection:
         while self.unsent:
             try:
                 sent = self.socket.send(self.unsent[0][:SEND_BYTES])
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError:
                 return False
             rest = self.unsent[0][sent:]
             self.unsent[:1] = [rest] if rest else []
         return True
 
-    def receive(self, buffer: memoryview) -> Answer | None:
-        """Read the available bytes. Return the response once it is complete."""
-        try:
-            count = self.socket.recv_into(buffer)
-        except ssl.SSLWantReadError:
-            return None
+    def receive(self, buffer: memoryview) -> int | None:
+        """Read the available bytes. Return the size of the body once it is complete."""
+        count = self.socket.recv_into(buffer)
         if count == 0:
             raise BadAnswer(f"connection closed: {self.current and self.current.head[:80]!r}")
         if self.missing is None:
@@ -103,29 +84,21 @@ class _Connection:
             self.missing -= count
         return self._finished() if self.missing <= 0 else None
 
-    def _finished(self) -> Answer:
+    def _finished(self) -> int:
         assert self.current is not None
         if not self.head.startswith(b"HTTP/1.1 2"):
             raise BadAnswer(f"{self.current.head[:120]!r} was answered {self.head[:600]!r}")
-        etag = _ETAG.search(self.head)
-        return Answer(
-            self.current.label,
-            time.perf_counter() - self.began,
-            etag[1].decode() if etag else "",
-            self.length,
-        )
+        return self.length
 
 
-def drive(
-    address: tuple[str, int],
-    connections: int,
-    requests: Iterable[Request],
-    tls: ssl.SSLContext | None = None,
-) -> list[Answer]:
-    """Send all requests over `connections` keep-alive connections. Raises BadAnswer, OSError."""
+def drive(address: tuple[str, int], connections: int, requests: Iterable[Request]) -> list[int]:
+    """Send all requests over keep-alive connections, and return the size of each response's body.
+
+    Raises BadAnswer or OSError.
+    """
     waiting: Iterator[Request] = iter(requests)
     buffer = memoryview(bytearray(RECEIVE_BYTES))
-    answers: list[Answer] = []
+    answers: list[int] = []
     opened: list[_Connection] = []
     with selectors.DefaultSelector() as selector:
 
@@ -140,7 +113,7 @@ def drive(
 
         try:
             for _ in range(connections):
-                opened.append(_Connection(address, tls))
+                opened.append(_Connection(address))
                 selector.register(opened[-1].socket, selectors.EVENT_READ, opened[-1])
             busy = sum(begin_next(connection) for connection in opened)
             while busy:

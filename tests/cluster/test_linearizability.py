@@ -6,8 +6,8 @@ import hashlib
 
 import pytest
 
-from tests.bench.slow_cluster import slow_cluster
 from tests.cluster.load import SIZES, Values, Worker, ask, content_of, read_all
+from tests.cluster.slow_links import slow_cluster
 from tests.sim.harness.checkers import not_linearizable
 from tests.sim.harness.history import Kind, Outcome, printed
 

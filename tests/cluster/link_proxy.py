@@ -1,6 +1,6 @@
 """A TCP proxy that simulates a home internet link, with a delay and a rate limit each way.
 
-    python -m tests.bench.link_proxy 127.0.0.1:4001 127.0.0.1:3901 --delay-ms 100 --mbps 50
+    python -m tests.cluster.link_proxy 127.0.0.1:4001 127.0.0.1:3901 --delay-ms 100 --mbps 50
 
 It is meant for machines whose kernel has no netem. All connections share the rate of the link. To
 cut the link, stop the process (SIGSTOP: packets vanish) or kill it (connections break).
@@ -33,11 +33,9 @@ class Way:
     stalls_at: float = 0.0
     free_at: float = 0.0
     """Time at which the link will have sent all queued bytes."""
-    carried_bytes: int = 0
 
     def arrival(self, size: int, now: float) -> float:
         """Queue `size` bytes at time `now` and return their arrival time."""
-        self.carried_bytes += size
         if self.stall and now >= self.stalls_at:
             self.free_at = max(now, self.free_at) + random.uniform(0, self.stall)
             self.stalls_at = self.free_at + random.expovariate(1 / SECONDS_BETWEEN_STALLS)
