@@ -61,7 +61,7 @@ REQUIREMENTS: Final = {
     tiers.STANDARD: Requirements(
         {**_BROWSER, "rclone": "rclone", "systemctl": "systemd"}, node_modules=True
     ),
-    tiers.SMALL_BOARD: Requirements({}),
+    tiers.SMALL_BOARD: Requirements({"vips": "libvips-tools"}),
     "medium": Requirements({}),
     "mutants": Requirements({}),
     "simulator": Requirements({}),

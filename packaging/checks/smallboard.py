@@ -37,10 +37,18 @@ def main() -> None:
         (GROUPS / "cgroup.subtree_control").write_text("+memory +cpu")
         join(GROUPS, name, settings)
     else:
-        join(GROUPS / "memory", name, {"memory.limit_in_bytes": str(MEMORY_BYTES)})
+        join(own_group("memory"), name, {"memory.limit_in_bytes": str(MEMORY_BYTES)})
         times = {"cpu.cfs_period_us": str(PERIOD_US), "cpu.cfs_quota_us": str(TIME_US)}
-        join(GROUPS / "cpu", name, times)
+        join(own_group("cpu"), name, times)
     os.execvp(sys.argv[1], sys.argv[1:])
+
+
+def own_group(controller: str) -> Path:
+    """This process's cgroup v1. A group below it also keeps the limits that the caller has."""
+    entries = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
+    path = next(path for _, names, path in entries if controller in names.split(","))
+    group = GROUPS / controller / path.lstrip("/")
+    return group if group.is_dir() else GROUPS / controller  # a container sees only its own
 
 
 def join(groups: Path, name: str, settings: dict[str, str]) -> None:

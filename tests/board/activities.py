@@ -13,12 +13,16 @@ import itertools
 import json
 import os
 import re
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from urllib.parse import urlencode
 
+from garage_lite.core.model.thumbnail_images import is_whole_jpeg
 from tests.board.nodes import listed, verified
 from tests.notifications.receiver import receiver
+from tests.thumbnail_service import photo
 from tests.waiting import until
+from tests.web.console.dav.client import basic, lock_body
 
 MIB = 1 << 20
 eventually = partial(until, seconds=1000, pause=1)
@@ -32,7 +36,7 @@ def fetch(connection, method, target, headers, body=None):
     connection.request(method, target, body, headers)
     response = connection.getresponse()
     content = response.read()
-    assert response.status == 200, (method, target, response.status, content[:500])
+    assert response.status < 300, (method, target, response.status, content[:500])
     return content
 
 
@@ -97,24 +101,11 @@ def website(board, _):
 
 def console(board, _):
     """The owner logs in, looks at the dashboard, and uploads and downloads a file."""
-    objects = f"/api/objects/{board.create_bucket('console')}"
-    headers = {"Origin": f"https://127.0.0.1:{board.console_port}", "X-Garage-Lite": "1"}
-
-    def log_in(path, **fields):
-        form = urlencode({"password": "seven green kettles on a shelf", **fields})
-        kind = {"Content-Type": "application/x-www-form-urlencoded"}
-        with contextlib.closing(board.connect(board.console_port)) as connection:
-            connection.request("POST", path, form, headers | kind)
-            response = connection.getresponse()
-            assert response.status == 303, (path, response.status, response.read())
-            headers["Cookie"] = response.headers["Set-Cookie"].partition(";")[0]
-
-    log_in("/setup/claim", code=(board.directory / "meta" / "setup-code").read_text().strip())
+    objects, headers = f"/api/objects/{board.create_bucket('console')}", board.log_in()
     yield
     for number in itertools.count():
         if number % 10 == 1:  # Hashing the password takes more memory than any other request.
-            del headers["Cookie"]
-            log_in("/login")
+            headers = board.log_in()
         with contextlib.closing(board.connect(board.console_port)) as connection:
             get = partial(fetch, connection, "GET", headers=headers)
             assert b"Garage Lite" in get("/")
@@ -125,6 +116,56 @@ def console(board, _):
             fetch(connection, "PUT", f"{objects}/content?key=photo", headers, content)
             assert [each["size"] for each in json.loads(get(objects))["objects"]] == [len(content)]
             size = verified(get(f"{objects}/content?key=photo"), content)
+        yield size
+
+
+def drive(board, _):
+    """A laptop lists a folder, copies a video into it, and saves a locked document by renaming."""
+    board.create_bucket("drive")
+    board.store("drive", notes := new_files(*[100] * 200))
+    login = {"Authorization": basic(board.key.access_key, board.key.secret_key)}
+
+    def call(method, name, body=None, **headers):
+        with contextlib.closing(board.connect(board.console_port)) as connection:
+            return fetch(connection, method, f"/dav/drive/{name}", login | headers, body)
+
+    yield
+    while True:
+        files = {"video.mp4": os.urandom(8 * MIB), "letter.odt": os.urandom(100_000)}
+        call("PUT", "video.mp4", files["video.mp4"])
+        lock = call("LOCK", "letter.odt", lock_body()).decode()
+        token, letter = re.search(r"locktoken><\w+:href>([^<]+)", lock)[1], "/dav/drive/letter.odt"
+        call("PUT", "letter.tmp", files["letter.odt"])
+        call("MOVE", "letter.tmp", Destination=letter, If=f"<{letter}> (<{token}>)")
+        call("UNLOCK", "letter.odt", **{"Lock-Token": f"<{token}>"})
+        listing = call("PROPFIND", "", Depth="1").decode()
+        assert re.findall("href>/dav/drive/([^<]+)", listing) == sorted(notes | files)
+        yield sum(verified(call("GET", name), content) for name, content in files.items())
+
+
+def thumbnails(board, _):
+    """A phone stores photos of 12 megapixels, and a browser asks for their thumbnails together."""
+    objects, headers = f"/api/objects/{board.create_bucket('photos')}", board.log_in()
+    kinds = {kind: photo(4000, 3000, f".{kind}[strip]") for kind in ("jpg", "heic")}
+
+    def get(path):
+        with contextlib.closing(board.connect(board.console_port)) as connection:
+            return fetch(connection, "GET", objects + path, headers)
+
+    def tile(entry):
+        query = urlencode({name: entry[name] for name in ("key", "content")})
+        assert is_whole_jpeg(image := get(f"/thumbnail?{query}"), 400)
+        return verified(get(f"/thumbnail?{query}"), image)
+
+    yield
+    while True:
+        # An empty box of HEIF, which JPEG ignores too, gives each file a real photo's size.
+        names, padding = ("1.jpg", "2.jpg", "3.heic"), (2 * MIB + 8).to_bytes(4) + b"free"
+        board.store("photos", {n: kinds[n[2:]] + padding + os.urandom(2 * MIB) for n in names})
+        runs = board.thumbnail_service.runs
+        with ThreadPoolExecutor(len(names)) as pool:
+            size = sum(pool.map(tile, json.loads(get(""))["objects"]))
+        assert board.thumbnail_service.runs - runs == len(names), "each is made once, and kept"
         yield size
 
 
@@ -248,6 +289,8 @@ PAUSE_SECONDS = {
     large_objects: 10,
     website: 0.5,
     console: 3,
+    drive: 10,
+    thumbnails: 10,
     notifications: 1,
     importing: 5,
     mirror: 5,

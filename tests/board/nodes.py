@@ -6,10 +6,13 @@ import contextlib
 import http.client
 import re
 import ssl
+import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import urlencode
 
 from tests.process import PROGRAM, NodeProcess, free_ports
+from tests.thumbnail_service import StandIn, unit_command
 from tests.tiers import ROOT
 from tests.web.certificates import make_certificate
 
@@ -90,13 +93,34 @@ class Board(Peer):
 
     program = PROGRAM if "smallboard" in PROGRAM else (*LIMITED, *PROGRAM)
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, thumbnail_service: StandIn) -> None:
         super().__init__(directory)
+        self.thumbnail_service, thumbnail_service.behave = thumbnail_service, convert_within_limits
         self.web_port, self.console_port = free_ports(2)
         with self.config.open("a") as file:
             file.write(f'[console]\nbind_addr = "127.0.0.1:{self.console_port}"\n{self.tls}')
             file.write(f'[s3_web]\nbind_addr = "127.0.0.1:{self.web_port}"\n{self.tls}')
             file.write('root_domain = ".web.localhost"\n')
+
+    def set_up(self):
+        super().set_up()
+        self.log_in("/setup/claim", code=(self.directory / "meta/setup-code").read_text().strip())
+
+    def log_in(self, path="/login", **fields):
+        """Return the headers of a new session in the console."""
+        headers = {"Origin": f"https://127.0.0.1:{self.console_port}", "X-Garage-Lite": "1"}
+        form = urlencode({"password": "seven green kettles on a shelf", **fields})
+        kind = {"Content-Type": "application/x-www-form-urlencoded"}
+        with contextlib.closing(self.connect(self.console_port)) as connection:
+            connection.request("POST", path, form, headers | kind)
+            response = connection.getresponse()
+            assert response.status == 303, (path, response.status, response.read())
+            return headers | {"Cookie": response.headers["Set-Cookie"].partition(";")[0]}
+
+
+def convert_within_limits(connection):
+    """Run libvips in a cgroup of its own, as systemd does, with the same limits as the node."""
+    subprocess.run([*LIMITED, *unit_command()], stdin=connection, stdout=connection, check=True)
 
 
 def listed(call):

@@ -18,10 +18,11 @@ from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 import pytest
 
 from garage_lite.core.limits import MEMORY_BYTES, MIB
-from tests.bench.report import Processes
+from tests.bench.usage import Processes
 from tests.board.activities import PAUSE_SECONDS
 from tests.board.nodes import Board, Peer
 from tests.process import NODE_ENVIRONMENT
+from tests.thumbnail_service import SOCKET_VARIABLE, stand_in
 from tests.tiers import ROOT
 
 SECONDS = round(60 * float(os.environ.get("BOARD_MINUTES", "20")))
@@ -37,8 +38,9 @@ while the others depend on which jobs happen to overlap. One memtable has 6 MiB.
 @pytest.fixture
 def nodes(tmp_path, monkeypatch):
     monkeypatch.delitem(NODE_ENVIRONMENT, "SSL_CERT_FILE")  # the authorities take memory
-    pair = Board(tmp_path / "board"), Peer(tmp_path / "peer")
-    with contextlib.ExitStack() as stack:
+    with stand_in() as service, contextlib.ExitStack() as stack:
+        monkeypatch.setitem(NODE_ENVIRONMENT, SOCKET_VARIABLE, service.path)
+        pair = Board(tmp_path / "board", service), Peer(tmp_path / "peer")
         for node in pair:
             stack.callback(node.kill)
             node.set_up()
