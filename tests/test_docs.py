@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from garage_lite import __version__
 from garage_lite.cli.grammar import COMMANDS
 from garage_lite.core import limits
 from garage_lite.core.limits import GIB, KIB, MIB, TIB
@@ -14,13 +15,17 @@ from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUM
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS
 from tests import reference
+from tests.release.archives import RELEASES
 
 ROOT = Path(__file__).parent.parent
 CODE = "\n".join(path.read_text() for path in sorted((ROOT / "garage_lite").rglob("*.py")))
 README = (ROOT / "README.md").read_text()
 MANUAL = ROOT / "garage_lite/web/manual"
 PAGES = {path.relative_to(MANUAL).as_posix(): path.read_text() for path in MANUAL.rglob("*.md")}
-EVERYTHING = {path.name: path.read_text() for path in ROOT.glob("*.md")} | PAGES
+EVERYTHING = PAGES | {
+    path.relative_to(ROOT).as_posix(): path.read_text()
+    for path in (*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"))
+}
 
 
 def section(text: str, title: str) -> str:
@@ -68,9 +73,9 @@ def test_generated_pages_are_current(name) -> None:
     assert PAGES[name] == reference.page(name), "run `python -m tests.reference`"
 
 
-def test_the_manual_has_three_parts_and_a_short_guide() -> None:
+def test_the_manual_has_two_parts_and_a_short_guide() -> None:
     index = PAGES["index.md"]
-    assert re.findall(r"^## (.+)", index, re.M) == ["Guide", "Reference", "For contributors"]
+    assert re.findall(r"^## (.+)", index, re.M) == ["Guide", "Reference"]
     assert sum(name.startswith("guide/") for name in PAGES) <= 15
 
 
@@ -171,11 +176,9 @@ def test_files_that_are_named_exist() -> None:
     assert found > 20 and not missing
 
 
-def test_links_between_files_lead_somewhere() -> None:
-    """Checks links in the source tree. tests/web/admin/test_manual.py checks them as served."""
+def test_older_releases_are_named_in_one_section():
+    older = section(PAGES["updating.md"], "Older releases")
+    release = rf"(?<![\d.])(?!{re.escape(__version__)})0\.\d\.0\b(?!\.\d)|{'|'.join(RELEASES)}"
+    assert re.search(release, older)
     for name, text in EVERYTHING.items():
-        directory = (MANUAL / name).parent if name in PAGES else ROOT
-        for target in re.findall(r"\]\(([^)#]+)", text):
-            assert target.startswith("https://") or (directory / target).exists(), (
-                f"{name}: {target}"
-            )
+        assert not re.findall(release, text.replace(older, "")), name

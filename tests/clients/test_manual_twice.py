@@ -36,12 +36,12 @@ REPEATED = {
     ],
     "export.md": ["export photos /mnt/usb/photos\n"],
     "from-minio.md": ["garage-lite import"],
-    "import.md": ["garage-lite import", "bucket allow"],
+    "import.md": ["garage-lite import http", "bucket allow"],
     "monitoring.md": ["SendTestAlert"],
     "notifications.md": ["set-target", "put-bucket-notification"],
     "object-lock.md": ["--enable --days", "put-object-lock-conf", "put-object-retention"],
     "presets.md": ["--days 30", "grant-prefix"],
-    "quick-start.md": ["bucket allow"],
+    "install.md": ["bucket allow"],
     "versioning.md": ["--enable", "--prefix 2026/", "purge-writes", "bucket empty"],
     "websites.md": ["bucket website"],
     "mirror.md": ["mirror add", "mirror set"],
@@ -156,7 +156,7 @@ def prepare(shell, page):
     if page == "object-lock.md":
         upload = "aws s3api put-object --bucket backups --key disk.img --body token.txt"
         return {"aws s3api put-object-retention": f"{upload}\naws s3api put-object-retention"}
-    if page == "quick-start.md":
+    if page == "install.md":
         s3.delete_object(Bucket="photos", Key="cat.jpeg")
         s3.delete_bucket(Bucket="photos")
     return {"garage-lite mirror remove --yes photos\n": ""}

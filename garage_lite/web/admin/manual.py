@@ -29,13 +29,18 @@ _RENAMED: Final = {
     "applications/devices": "guide/phones",
     "backup-console": "guide/backup",
     "bucket-restore": "versioning",
+    "differences": "s3",
     "files": "guide/files",
     "import-settings": "import",
     "keep-safe": "guide/keep-safe",
+    "quick-start": "install",
     "restore-files": "backup",
     "setup": "guide/setup",
-    "tour": "architecture",
-}
+    "sharing": "console",
+    "space": "limits",
+} | dict.fromkeys(
+    ("architecture", "formats", "recipes", "releasing", "subsystems", "testing", "tour"), "source"
+)
 """Pages that a release served under another name."""
 
 STYLE: Final = """

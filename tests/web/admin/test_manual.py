@@ -49,9 +49,19 @@ def test_only_pages_are_served(name: str) -> None:
     assert manual_page(PATH + name) is None
 
 
-def test_the_released_address_of_a_renamed_page_still_works():
-    assert "<h1" in manual_page(PATH + "tour")
-    assert manual_page(PATH + "tour") == manual_page(PATH + "architecture")
+@pytest.mark.parametrize(
+    ("address", "text"),
+    [
+        ("differences", "Garage</h"),
+        ("quick-start", 'id="quick-start"'),
+        ("sharing", 'id="share-links"'),
+        ("space", 'id="pack-files"'),
+        ("architecture", "<code>docs/</code>"),
+        ("tour", "<code>docs/</code>"),
+    ],
+)
+def test_the_address_of_a_merged_page_leads_to_its_subject(address, text):
+    assert text in manual_page(PATH + address).partition("<nav")[0]
 
 
 @pytest.mark.parametrize("commit", RELEASES)
@@ -90,7 +100,7 @@ def test_the_sidebar_lists_every_page_and_marks_the_current_one():
 
 
 def test_search_ignores_case_and_ranks_headings_first():
-    assert results("“Pack FILES”?")[0] == "/manual/space#pack-files"
+    assert results("“Pack FILES”?")[0] == "/manual/limits#pack-files"
     assert results("restic")[0] == "/manual/applications/restic#restic"
     assert results("restic zzzz") == results("?") == []
     assert len(results("the")) == RESULTS_MAX
