@@ -222,7 +222,8 @@ MEMORY_BLOCK_CACHE: Final = 3 * MIB // 2
 MEMORY_SMALL_BLOCKS: Final = 2 * MIB
 """Cache of small blocks and inline content, enough for a hundred web pages or more."""
 MEMORY_LISTING_CHUNKS: Final = 2 * MIB
-"""Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys."""
+"""Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys.
+It can't skip the deleted versions of a single key, which slow listings until they expire."""
 MEMORY_INDEX_CACHE: Final = 2 * MIB
 MEMORY_BLOOM_FILTERS: Final = MIB
 """Bloom filters of half a million rows. Those of further SSTables are read from their files."""

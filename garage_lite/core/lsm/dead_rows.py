@@ -6,7 +6,8 @@ tier, so a store that is emptied would keep its size.
 
 The thresholds bound write amplification. To free one byte, an automatic rewrite copies at most one
 byte on a busy store, three on an idle one, and fifteen on a nearly full disk. Each row counts as
-ROW_COST_BYTES more than its size if that gives the larger share.
+ROW_COST_BYTES more than its size if that gives the larger share. A rewrite needs room for the live
+part of one SSTable.
 """
 
 from __future__ import annotations

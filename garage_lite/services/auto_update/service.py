@@ -1,4 +1,7 @@
-"""The jobs that look for a release and install it. Their pauses use the monotonic clock."""
+"""The jobs that look for a release and install it. Their pauses use the monotonic clock.
+
+A restart or a change of the mode cancels an installation that the owner asked for.
+"""
 
 from __future__ import annotations
 

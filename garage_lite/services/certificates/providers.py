@@ -17,7 +17,8 @@ class Provider(NamedTuple):
     required: tuple[str, ...]
     optional: tuple[str, ...] = ()
     since: tuple[int, int] = DEBIAN_VERSION
-    """The oldest lego that works with the provider's current API and credentials."""
+    """The oldest lego that works with the provider's current API and credentials, according to
+    lego's change log and bug reports. Subdomains at Dynu need 4.10.1."""
     wait_seconds: int = WAIT_SECONDS
     """How long a record may take to appear. The defaults of lego 4.9 are often too short."""
 

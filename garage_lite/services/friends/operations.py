@@ -55,6 +55,7 @@ async def list_friends(context: AdminContext, request: None) -> list[Friend]:
 
 @changes(ops.InviteFriend, password=True)
 async def invite(context: AdminContext, request: InviteFriendRequest) -> InviteFriendResponse:
+    """An unused invitation ends when the same name is invited again, or the box is restored."""
     text, space = request["name"], request["space"]
     seconds = request.get("expiresInSecs")
     seconds = _INVITATION_SECONDS if seconds is None else seconds

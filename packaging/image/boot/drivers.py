@@ -1,6 +1,7 @@
 """Finds what a boot set lacks of a Raspberry Pi's device tree and drivers (`boards.py`).
 
-The build checks the first set with this, and the box each later one before its trial.
+The build checks the first set with this, and the box each later one before its trial. The check
+goes by the drivers' names, so a renamed driver needs an update of Garage Lite.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ SETS: Final = "boot/garage-lite"
 OPTIONS: Final = "ro quiet gpt net.ifnames=0 console=ttyS0,115200 console=tty0"
 """With `gpt`, the kernel uses the partition table's backup if a power cut has torn the table."""
 OWN_OPTIONS: Final = "etc/default/garage-lite-cmdline"
-"""More kernel options, which the owner may write."""
+"""The owner's kernel options. `#` begins a comment, and a value with spaces needs quotes."""
 UNCOUNTED_OPTION: Final = "garage_lite.uncounted"
 """Names the trial that GRUB has skipped because it could not read or write the count."""
 _EXT4_IOC_CHECKPOINT: Final = 0x4004662B

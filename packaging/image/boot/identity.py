@@ -3,6 +3,8 @@
 An image finds its root by a label that no other build has. At its first start, the box gives its
 partition a random ID, makes the loader use that, and only then drops the label. So each step
 changes a name that nothing uses at that moment. Images up to 0.2.0 all have one label, and keep it.
+If an unused card of the same image is connected then, the box restarts once, and may give that card
+an ID too.
 
 fstab names links that a udev rule makes only for the partitions beside the mounted root.
 """

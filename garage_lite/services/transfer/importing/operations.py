@@ -1,5 +1,6 @@
 """The operations that import buckets, a folder or a disk. An import belongs to the node that
-received the request. No response contains the source's credentials."""
+received the request. No response contains the source's credentials. Admin tokens and the console
+can't name a path, but only a USB disk that the box does not use."""
 
 from __future__ import annotations
 

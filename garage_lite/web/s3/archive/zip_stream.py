@@ -153,6 +153,7 @@ def _time_fields(seconds: int) -> bytes:
 
 
 def _dos_time(modified_ms: int, zone: tzinfo | None) -> tuple[int, int]:
+    """Some extractors, such as Python's, read only this local time."""
     when = datetime.fromtimestamp(modified_ms // 1000, zone).replace(tzinfo=None)
     when = min(max(when, datetime(1980, 1, 1)), datetime(2107, 12, 31))
     day = (when.year - 1980) << 9 | when.month << 5 | when.day
