@@ -178,9 +178,9 @@ def record(ctx: RequestContext, response: web.StreamResponse) -> None:
     if not _is_audited(ctx):
         return
     result = _result(response)
-    if response.status == 200 and (
-        any(map(result.get, _FAILURES)) or result.get("restored") is False
-    ):
+    fields = map(result.get, _FAILURES)  # Some are counts, such as {"objects": 0, "bytes": 0}.
+    has_failed = any(any(each.values()) if isinstance(each, dict) else each for each in fields)
+    if response.status == 200 and (has_failed or result.get("restored") is False):
         ctx.audited["incomplete"] = True
     if request.path == "/api/pairing/adopt" and "hostname" in result:
         ctx.audited["node"] = result["hostname"]
