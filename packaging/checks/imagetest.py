@@ -5,9 +5,9 @@
 
 The image is written to a larger disk and booted in QEMU. The test then acts as the user: it puts
 settings on the card, reads the setup code from the screen, completes the wizard, stores objects on
-a USB disk, joins a Wi-Fi in the console, unplugs and reconnects the disk, cuts the power, boots
-again, resets the password by the card, moves the data to the system disk and runs a repair. An
-internal disk must stay unchanged throughout.
+a USB disk, joins a Wi-Fi in the console, copies a photo to the drive, unplugs and reconnects the
+disk, cuts the power, boots again, resets the password by the card, moves the data to the system
+disk and runs a repair. An internal disk must stay unchanged throughout.
 
 With `--updates KEY`, it tests automatic updates instead. The image must be in the folder of a
 release that was made with that key and `--url http://10.0.2.2:8037/`.
@@ -19,6 +19,7 @@ real Wi-Fi cards are not tested.
 from __future__ import annotations
 
 import argparse
+import base64
 import contextlib
 import hashlib
 import http.client
@@ -378,6 +379,24 @@ def check_console(box: Box) -> None:
     require(b" MiB free" in report and b'"kernel": ' in report, "the report lacks the system")
 
 
+def check_drive_and_thumbnail(box: Box) -> None:
+    """A photo that is copied to the drive gets a thumbnail from the image's sandboxed libvips."""
+    photo = base64.b64decode(
+        box.run("vips black /run/a.jpg 800 600 --bands 3 && base64 /run/a.jpg")
+    )
+    login = base64.b64encode(f"{selftest.ACCESS_KEY}:{selftest.SECRET_KEY}".encode()).decode()
+    key, headers = "folder/a.jpg", {"Authorization": f"Basic {login}"}
+    reply = exchange(box.ports.console, "PUT", f"/dav/{selftest.BUCKET}/{key}", headers, photo)
+    require(reply.status == 201, f"the drive refuses a file: {reply.status} {reply.body!r}")
+    bucket = json.loads(box.get(f"/v2/GetBucketInfo?globalAlias={selftest.BUCKET}").body)["id"]
+    (entry,) = json.loads(box.get(f"/api/objects/{bucket}?prefix={key}").body)["objects"]
+    query = urllib.parse.urlencode({"key": key, "content": entry["content"]})
+    # Under emulation, the service's first start can take longer than the node waits for it.
+    path = f"/api/objects/{bucket}/thumbnail?{query}"
+    box.until("the thumbnail", lambda: box.get(path).body.startswith(b"\xff\xd8"))
+    print("  a photo from the drive gets a thumbnail", flush=True)
+
+
 def check_replugged_disk(box: Box) -> None:
     """The console says that the data disk is missing, and the node returns with the disk."""
     box.change_hardware("device_del usb-disk")
@@ -426,6 +445,7 @@ def prove(image: Path, directory: Path) -> None:
                 set_up(box, check_first_start(box))
                 selftest.check_writes(box.ports.s3)
                 check_console(box)
+                check_drive_and_thumbnail(box)
                 check_replugged_disk(box)
             else:
                 box.claim(RESET_CODE)
