@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from garage_lite.web.admin.manual import DIRECTORY, PATH, manual_page
+from garage_lite.web.admin.manual import _RENAMED, DIRECTORY, PATH, manual_page
 from garage_lite.web.admin.markdown import anchor_of, sections
 from tests.release.archives import RELEASES
 from tests.release.released_code import extract_release
@@ -87,6 +87,10 @@ def test_the_manual_links_only_to_what_the_product_includes():
     for path in DIRECTORY.rglob("*.md"):
         for target in re.findall(r"\]\((\.\.[^)]+)", path.read_text()):
             assert (path.parent / target).resolve().is_relative_to(DIRECTORY.parent), path
+
+
+def test_new_places_of_merged_pages():
+    assert [place for place in _RENAMED.values() if not is_served(PATH + place)] == []
 
 
 def test_addresses_in_the_product():

@@ -176,6 +176,8 @@ def restore_from_the_backup(page):
     press(page, f"Restore {LOST}")
     schedule(page)
     expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
+    log = page.evaluate("fetch('/api/audit').then((response) => response.text())")
+    assert "RestoreFromBackup" in log and "incomplete" not in log
     follow(page, "Open the bucket")
 
 
@@ -201,6 +203,12 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         with page.expect_download() as download:
             follow(page.get_by_role("dialog"), "Download")
         assert download.value.path().read_bytes() == content(LOST)
+
+
+def test_the_address_of_a_merged_page_opens_its_section(page, node):
+    page.goto(f"{node.url}/manual/sharing", wait_until="commit")
+    expect(page.get_by_role("heading", name="Share links")).to_be_in_viewport()
+    expect(page).to_have_url(f"{node.url}/manual/console#share-links")
 
 
 def test_the_manual_has_a_sidebar_and_a_search(page, node):

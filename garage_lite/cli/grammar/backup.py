@@ -64,7 +64,7 @@ COMMANDS: Final = (
         ),
         value_option("--to", "TIME", "Restore the newest generation at or before this time"),
         value_option(
-            "--into", "DIR", "Restore to this directory instead of the original paths", kind="file"
+            "--into", "DIR", "Put the data in this directory instead of its old paths", kind="file"
         ),
         value_option("--directory", "DIR", "Restore for the appliance in DIR", kind="file"),
         value_option("--owner", "USER", "As root: the user who will run the node"),

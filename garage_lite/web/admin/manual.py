@@ -28,16 +28,16 @@ _SUFFIX: Final = ".md"
 _RENAMED: Final = {
     "applications/devices": "guide/phones",
     "backup-console": "guide/backup",
-    "bucket-restore": "versioning",
+    "bucket-restore": "versioning#restore-a-bucket-to-an-earlier-time",
     "differences": "s3",
     "files": "guide/files",
-    "import-settings": "import",
+    "import-settings": "import#what-is-kept",
     "keep-safe": "guide/keep-safe",
-    "quick-start": "install",
-    "restore-files": "backup",
+    "quick-start": "install#quick-start",
+    "restore-files": "backup#restore-files",
     "setup": "guide/setup",
-    "sharing": "console",
-    "space": "limits",
+    "sharing": "console#share-links",
+    "space": "limits#full-disks",
 } | dict.fromkeys(
     ("architecture", "formats", "recipes", "releasing", "subsystems", "testing", "tour"), "source"
 )
@@ -123,11 +123,13 @@ def manual_page(path: str) -> str | None:
     """Render the page at a path below `PATH`, or return None if there is none. Blocks on disk
     I/O."""
     name = path.removeprefix(PATH) or FIRST_PAGE
-    name = _RENAMED.get(name, name)
+    name, _, section = _RENAMED.get(name, name).partition("#")
     if name not in pages():
         return None
     text = _source(name)
-    return _document(title_of(text), to_html(text, lambda link: resolve_link(name, link)), name)
+    page = _document(title_of(text), to_html(text, lambda link: resolve_link(name, link)), name)
+    jump = f'<meta http-equiv="refresh" content="0;url={PATH}{name}#{escape(section)}">'
+    return page.replace("<title>", f"{jump}<title>", 1) if section else page
 
 
 def _source(name: str) -> str:
