@@ -30,9 +30,11 @@ REPORT = ROOT / "build" / "small-board.txt"
 WARM_UP_SECONDS = 300
 """Modules load, and caches and thread pools fill. Growth is judged only if this time fits in the
 first quarter of the run."""
-GROWTH_MAX = {"anonymous MiB": 6, "threads": 2, "open files": 6}
+GROWTH_MAX = {"anonymous MiB": 6, "threads": 6, "open files": 6}
 """From the lowest value of the second quarter to that of the last. A leak raises the lowest value,
-while the others depend on which jobs happen to overlap. One memtable has 6 MiB."""
+while the others depend on which jobs happen to overlap. One memtable has 6 MiB. The default
+thread pool keeps each thread that a peak has needed, up to its bound. A thread that leaked with
+each backup, or more often, would still show."""
 
 
 @pytest.fixture
