@@ -191,9 +191,9 @@ def old(browser, tmp_path_factory):
         assert machine.disks["sdb"].mounted is None and (contents / "Holidays").exists()
         page.get_by_role("link", name="Security", exact=True).click()
         expect(page.locator("li", has_text="Turned off backups")).to_have_count(2)
-    return SimpleNamespace(
-        contents=contents, plain=directory / "plain", key=key, passphrase=passphrase
-    )
+    # A box that a test restores gets the schedule back, and may add to the original folder.
+    plain = shutil.copytree(directory / "plain", directory / "plain-copy")
+    return SimpleNamespace(contents=contents, plain=plain, key=key, passphrase=passphrase)
 
 
 @pytest.fixture
