@@ -177,6 +177,14 @@ def pytest_runtest_call():
 pytest_runtest_setup = pytest_runtest_call
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _keep_priority():
+    """`doctor` lowers the priority of its process, which would starve a worker's later tests."""
+    with pytest.MonkeyPatch.context() as patching:
+        patching.setattr("garage_lite.cli.local.doctor._NICENESS", 0)
+        yield
+
+
 @pytest.fixture(autouse=True)
 def _restore_log_levels():
     """A command that runs in this process sets them, which would change what later tests log."""

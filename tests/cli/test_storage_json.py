@@ -51,8 +51,7 @@ def test_a_new_friends_passphrase_and_recovery_code_are_not_discarded(node, cli,
 
 
 @pytest.mark.parametrize("words", [("doctor",), ("doctor", "--repair"), ("doctor", "--json")])
-def test_the_doctor_says_that_the_node_is_running(tmp_path, capsys, monkeypatch, words):
-    monkeypatch.setattr("garage_lite.core.optional.lower_priority", lambda _: None)
+def test_the_doctor_says_that_the_node_is_running(tmp_path, capsys, words):
     with locked(str(tmp_path)):
         assert main([*words, "--metadata-dir", str(tmp_path), "--data-dir", str(tmp_path)]) == 2
     out, err = capsys.readouterr()
@@ -64,7 +63,6 @@ def test_the_doctor_says_that_the_node_is_running(tmp_path, capsys, monkeypatch,
 def test_the_results_of_a_real_node(tmp_path, capsys, monkeypatch):
     machine = Machine(tmp_path)
     folder = str(machine.usb / "backup")
-    monkeypatch.setattr("garage_lite.core.optional.lower_priority", lambda _: None)
 
     def result(*words, code=0):
         found = main(["-c", str(machine.config), *map(str, words), "--json"])
