@@ -82,8 +82,9 @@ class RealDisk:
         self._must("mount", "-o", "remount,abort", str(self.path))
 
     def unplug(self):
-        self._set(is_failing=True)
+        """In the other order, a node's periodic check could meet I/O errors in between."""
         self._must("umount", "--lazy", str(self.path))
+        self._set(is_failing=True)
 
     def uncache(self):
         """Old photos are not in the page cache."""
