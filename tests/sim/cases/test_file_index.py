@@ -497,7 +497,7 @@ def test_what_a_member_may_not_list_changes_no_response(policy, monkeypatch):
         monkeypatch.setattr(index_answers, "CHUNK_ROWS", 1)
         monkeypatch.setattr(index_answers, "ROWS_MAX", 1)
         await node.objects.delete(bucket, b"secret/one")
-        assert "hidden" not in repr(await responses(files))
+        assert "hidden" not in repr(await responses(files)).replace("has_hidden=False", "")
 
     run_on(lambda cluster: cluster.nodes[0].run(check, cluster.nodes[0]), nodes=1, copies=1)
 
@@ -580,7 +580,7 @@ def test_the_index_follows_folder_jobs_with_many_long_keys(monkeypatch, caplog):
         jobs = Job("move", ADMIN, old, new), Job("delete", ADMIN, new), Job("restore", ADMIN, new)
         for job in jobs:
             await driver.start(job)
-            assert await driver.finish() == (1000, True, 0)
+            assert await driver.finish() == (1000, True, 0, False)
             index.assert_follows_objects(sim, bucket.id)
 
     run_on(test, nodes=1, copies=1)

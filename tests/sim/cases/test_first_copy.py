@@ -22,8 +22,9 @@ from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
 
-UPLINK = 10e6 / 8
-PHOTOS = [100_000] * 400
+UPLINK = 5e6 / 8
+PHOTOS = [50_000] * 400
+"""A test needs over ten times the size of its files in memory, so they are small."""
 PACK_BYTES = 64 * MIB
 FIRST, SECOND, THIRD = range(3)
 
@@ -98,8 +99,8 @@ def in_order_share(cluster: Cluster) -> float:
 
 @pytest.mark.parametrize(
     "sizes",
-    [[100_000] * 200, [100_000] * 2000, [20_000] * 1500, [20 * MIB] * 3],
-    ids=["20 MB", "200 MB", "small files", "large files"],
+    [[100_000] * 200, [20_000] * 2000, [10 * MIB] * 3],
+    ids=["200 files", "2,000 files", "large files"],
 )
 def test_boxes_that_join_together_share_one_copy(sizes: list[int]) -> None:
     async def test(cluster: Cluster) -> None:
@@ -147,7 +148,7 @@ def test_a_restart_does_not_end_the_sharing(number: int, monkeypatch) -> None:
 
 def test_three_boxes_that_each_get_a_part_of_the_files_share_most_of_them() -> None:
     async def test(cluster: Cluster) -> None:
-        copy = FirstCopy(cluster, [100_000] * 600)
+        copy = FirstCopy(cluster, [50_000] * 600)
         await copy.begin(1, 2, 3)
         joined = cluster.nodes[1:]
         await cluster.until(lambda: not any(queue_of(one).length for one in joined), 600, pause=1)
@@ -265,7 +266,7 @@ def test_an_older_release_costs_no_more_than_two_copies(older: int) -> None:
 )
 def test_the_expected_end_is_true_from_early_on(sizes: list[int]) -> None:
     async def test(cluster: Cluster) -> None:
-        copy = FirstCopy(cluster, sizes, UPLINK / 20)
+        copy = FirstCopy(cluster, sizes, UPLINK / 10)
         await copy.begin(SECOND, THIRD)
         queue, ends = queue_of(cluster.nodes[THIRD]), []
         await asyncio.sleep(copy.seconds / 7)
