@@ -66,6 +66,9 @@ def free_the_space(cluster):
     node.cli("bucket", "cleanup-incomplete-uploads", BUCKET, "--older-than", "0s")
     purge = ["bucket", "purge-writes", BUCKET, "--after", "2020-01-01", "--all-keys", "--yes"]
     node.cli(*purge, timeout=600)
+    if len(cluster.nodes) > 1:  # A refused write may be on one node, until the others have room.
+        cluster.settle()
+        node.cli(*purge, timeout=600)
     node.cli("bucket", "empty", BUCKET, "--yes", timeout=600)
     node.cli("meta", "compact", timeout=600)
     with client(node, vault(node)) as user:
