@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 
 import pytest
 from blake3 import blake3
@@ -94,6 +95,7 @@ async def test_a_restore_loses_only_the_data_in_any_one_file(location):
                     with contextlib.suppress(GarageLiteError):
                         found[key] = await get_or_none(node.node, await node.bucket(), key.encode())
             assert found == expected, path
+        gc.collect()  # A simulation suspends the collector, and each host takes several MB.
 
 
 @pytest.mark.tier("medium")

@@ -93,8 +93,14 @@ CHANGES = (
     "account delete --yes member",
 )
 """The commands that change many entries. They run last."""
-NOT_MEASURED = {"CheckDomain", "CheckReachability", "/api/nearby", "/api/box/addresses"}
-"""These look at the real network."""
+NOT_MEASURED = {
+    "CheckDomain",
+    "CheckReachability",
+    "/api/nearby",
+    "/api/box/addresses",
+    "ListImportDisks",
+}
+"""These look at the real network or the real disks."""
 REFUSED = {
     *("/api/backup/places", "/api/box/report", "/api/endpoints/applications", "/api/update"),
     *("/api/jobs", "/api/jobs/{job}", "/api/pairing/newcomer"),
