@@ -55,7 +55,6 @@ from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.filling import apart, compacted, opened, version_id
 from tests.bench.usage import Processes
 from tests.process import Key, NodeProcess
-from tests.sigv4 import Client
 from tests.waiting import until
 
 BUCKET = "files"
@@ -214,9 +213,6 @@ class Console:
     def get(self, path: str, /, **query: object) -> Any:
         return self.call("GET", f"{path}?{urlencode(query)}", None, "application/json")
 
-    def post(self, path: str, body: object) -> Any:
-        return self.call("POST", path, json.dumps(body).encode(), "application/json")
-
     def submit(self, path: str, /, **form: str) -> None:
         self.call("POST", path, urlencode(form).encode(), "application/x-www-form-urlencoded")
 
@@ -241,10 +237,6 @@ class Household(NodeProcess):
         self.count: int = facts["count"]
         self.bucket_id: str = facts["bucket"]
         self.key = Key.of(facts["key"])
-
-    def s3(self) -> Client:
-        """Return a client with all rights on `BUCKET`, which the caller closes."""
-        return self.s3_client(self.key)
 
     def console(self) -> Console:
         """Log in as the administrator."""
