@@ -103,7 +103,7 @@ NOT_MEASURED = {
 """These look at the real network or the real disks."""
 REFUSED = {
     *("/api/backup/places", "/api/box/report", "/api/endpoints/applications", "/api/update"),
-    *("/api/jobs", "/api/jobs/{job}", "/api/pairing/newcomer"),
+    *("/api/jobs", "/api/jobs/{job}", "/api/pairing/newcomer", "/api/drives/address"),
     *(f"/api/objects/{{bucket}}/{each}" for each in ("content", "thumbnail", "versions")),
     "/api/objects/{bucket}/uploads/{upload}",
     *("BrowseBackup", "GetBackupStatus", "ListBackupGenerations", "backup status"),
@@ -277,6 +277,8 @@ async def costs_with(count: int) -> dict[str, Cost | None]:
         for name in found:
             if name not in NOT_MEASURED:
                 await asyncio.sleep(1)
+                # The cache of rights holds the small catalog but not the large one.
+                admin.catalog._identities.clear()
                 costs[name] = await measure(cluster, found[name])
         return costs
 
