@@ -1,10 +1,9 @@
-"""Runs the commands of MinIO's client that the manual shows, against a node in a volume."""
+"""Runs MinIO's client against a node in a volume, with the key of the manual's compose file."""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
-import shlex
 import subprocess
 from urllib.parse import quote
 
@@ -17,8 +16,16 @@ from tests.process import Key
 from tests.requirements import unavailable
 from tests.volume_process import VolumeProcess
 
+COMMANDS = (
+    "mb box/photos",
+    "cp cat.jpeg box/photos/",
+    "mirror holiday box/photos/holiday",
+    "anonymous set download box/photos",
+    "ready box",
+)
 
-def test_the_commands_of_the_manual(tmp_path, tree):
+
+def test_mc_fills_a_public_bucket(tmp_path, tree):
     if not MINIO_CLIENT.exists():
         unavailable("mc is installed only with micromamba")
     compose = yaml.safe_load(shown("../container", "yaml"))
@@ -28,15 +35,13 @@ def test_the_commands_of_the_manual(tmp_path, tree):
     (tmp_path / "cat.jpeg").write_bytes(b"a cat")
     holiday = tree.rename(tmp_path / "holiday")
     expected = {f"holiday/{name}": content for name, content in files_of(holiday).items()}
-    lines = shown("../container", "sh", 2).replace("http://localhost:9000", node.endpoint)
+    alias = f"alias set box {node.endpoint} {node.root_key.access_key} {node.root_key.secret_key}"
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(node.kill)
         node.start()
-        for line in [*lines.splitlines(), "mc ready box"]:
-            program, *words = shlex.split(line)
-            assert program == "mc"
+        for line in (alias, *COMMANDS):
             done = subprocess.run(
-                [MINIO_CLIENT, "--config-dir", tmp_path / "mc", *words],
+                [MINIO_CLIENT, "--config-dir", tmp_path / "mc", *line.split()],
                 cwd=tmp_path,
                 env={"HOME": str(tmp_path), "MC_UPDATE": "off"},
                 capture_output=True,

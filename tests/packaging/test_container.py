@@ -278,7 +278,7 @@ def test_a_volume_moves_between_the_tags(create, volume):
 def test_roots_volume_moves_to_the_nonroot_tag_as_the_manual_says(create, volume):
     first_run(create(DEFAULT, mounts={MOUNT_POINT: folder(volume, 0)}))
     assert "chown -R 1000:1000" in create(NONROOT).refusal()
-    (line,) = (each for each in shown("../container", "sh", 4).splitlines() if "chown" in each)
+    (line,) = (each for each in shown("../container", "sh").splitlines() if "chown" in each)
     options, _, words = line.partition(" garage-lite ")
     assert "--user 0:0" in options and "--entrypoint chown" in options
     added = re.findall(r"--cap-add (\w+)", options)
