@@ -1,6 +1,5 @@
 """Browsing a generation, and restoring its objects into the running node."""
 
-import os
 import re
 
 import pytest
@@ -160,15 +159,12 @@ def test_the_manual_brings_back_a_folder_of_a_deleted_bucket(machine):
     until(lambda: (now := machine.asked("GetBackupStatus"))["lastGood"] and not now["isRunning"])
     for key in ("2026/cat.jpeg", "2025/dog.jpeg", ""):
         machine.call("DELETE", key)
-    env = {**os.environ, "GARAGE_CONFIG_FILE": str(machine.config)}
     browse, restore = examples("backup.md", "Restore files")
-    assert re.search(r"photos +[0-9a-f]{16}\n.*2026/cat.jpeg", machine.follow(browse, env), re.S)
+    assert re.search(r"photos +[0-9a-f]{16}\n.*2026/cat.jpeg", machine.follow(browse), re.S)
     with pytest.raises(AssertionError, match="no bucket fotos was found in this backup"):
         machine.cli("backup", "restore-files", folder, "fotos")
     assert machine.asked("ListBuckets") == []
-    assert re.search(
-        r"Created the bucket photos.*Restored: +1 ", machine.follow(restore, env), re.S
-    )
+    assert re.search(r"Created the bucket photos.*Restored: +1 ", machine.follow(restore), re.S)
     machine.cli("bucket", "allow", BUCKET, "--read", "--key", "owner")
     assert machine.call("GET", "2026/cat.jpeg") == data
     assert b"dog" not in machine.call("GET")
