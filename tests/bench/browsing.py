@@ -14,7 +14,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.bench.household import BUCKET, FLAT_FOLDER, Console, Household, files, running_copy
+from tests.bench.household import (
+    BUCKET,
+    FLAT_FOLDER,
+    Console,
+    Household,
+    files,
+    is_idle,
+    running_copy,
+)
+from tests.waiting import until
 
 REPEATS = 3
 
@@ -78,6 +87,8 @@ def main() -> None:
         wait_until_idle(node)
         size, before = sstable_bytes(node), node.cpu_seconds()
         console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
+        # A node that waits for its disk uses no CPU time either.
+        until(lambda: is_idle(node, "File index builder"), 3600, pause=2)
         wait_until_idle(node)
         grown = (sstable_bytes(node) - size) / 1e6
         print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")

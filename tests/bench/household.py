@@ -252,7 +252,7 @@ class Household(NodeProcess):
 
 def is_idle(node: NodeProcess, worker: str) -> bool:
     (workers,) = node.asked("ListWorkers?node=self", {})["success"].values()
-    return all(each["state"] == "idle" for each in workers if each["name"] == worker)
+    return all(each["state"] in ("idle", "done") for each in workers if each["name"] == worker)
 
 
 def generate(directory: Path, count: int) -> None:
