@@ -134,6 +134,8 @@ def test_the_report_equals_what_is_stored(f, seed):
     f.page.evaluate(_LOSE_RESPONSES, f"(content|complete).key=[^&]*[{seed % 8}7]")
     held = f.hold()
     f.choose(*paths[:30])
+    # Selections have no order among them while the browser still loads the upload's modules.
+    f.page.get_by_role("dialog").wait_for()
     f.choose(*paths[30:])
     for _ in range(2):
         dialog = f.page.get_by_role("dialog").element_handle()
