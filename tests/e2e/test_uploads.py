@@ -134,8 +134,6 @@ def test_the_report_equals_what_is_stored(f, seed):
     f.page.evaluate(_LOSE_RESPONSES, f"(content|complete).key=[^&]*[{seed % 8}7]")
     held = f.hold()
     f.choose(*paths[:30])
-    # Selections have no order among them while the browser still loads the upload's modules.
-    f.page.get_by_role("dialog").wait_for()
     f.choose(*paths[30:])
     for _ in range(2):
         dialog = f.page.get_by_role("dialog").element_handle()
@@ -393,3 +391,18 @@ def test_an_upload_link_accounts_for_each_file(f, node):
     assert [key.partition("-")[0] for key in f.listed()] == ["a b", "a b", "last"]
     page.set_viewport_size({"width": 390, "height": 844})
     picture(page, "link-failed", full_page=False)
+
+
+def test_selections_keep_their_order_while_the_upload_list_loads(f):
+    f.store("a.txt", b"old")
+    held = f.hold(re.compile(r"upload-list\.js"))
+    for n in range(8):
+        f.choose(f.make(f"{n}/a.txt", b"%d" % n))
+    f.wait(lambda: held)
+    f.page.unroute_all()
+    for _ in range(8):
+        dialog = f.page.get_by_role("dialog").element_handle()
+        f.press("Keep both")
+        dialog.wait_for_element_state("hidden")
+    f.wait(lambda: len(f.stored()) == 9)
+    assert b"".join(content for _, content in sorted(f.stored().items())) == b"01234567old"

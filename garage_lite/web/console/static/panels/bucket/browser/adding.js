@@ -8,12 +8,16 @@ import { t } from "../../../texts.js";
 import { useUploads } from "../../../uploads.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
 
+let previous;
+
 /** Return a function that uploads the result of file-input.js to the folder `at`. */
-export const adderTo = (bucket, at) => (found) =>
-  withToast(async () => {
+export const adderTo = (bucket, at) => (found) => {
+  previous = withToast(async () => {
+    await previous; // Chromium resolves pending imports of one module in any order.
     const { add } = await withTexts(import("../../../parts/upload-list.js"));
     add(bucket.id, found, at);
   });
+};
 
 export function UploadButtons({ add }) {
   const files = useRef(null);
