@@ -15,10 +15,12 @@ from __future__ import annotations
 import argparse
 import contextlib
 import datetime
+import errno
 import hashlib
 import hmac
 import http.client
 import os
+import random
 import re
 import secrets
 import shutil
@@ -43,6 +45,9 @@ SIZE_MB_MAX = 30
 """Of a program in one file."""
 IDLE_MIB_MAX = 66 if sys.maxsize > 2**32 else 47
 """Resident memory of all its processes before they have done anything."""
+
+PORTS = range(61_000, 65_536)
+"""Above Linux's ephemeral ports, which another program can be given while a node starts."""
 
 REGION = "garage"
 BUCKET = "selftest"
@@ -274,11 +279,19 @@ def check_memory(root: int, kind: bytes, most: int) -> None:
 
 
 def free_ports() -> Ports:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in Ports._fields]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return Ports(*(each.getsockname()[1] for each in sockets))
+    free = filter(is_free, random.sample(PORTS, len(PORTS)))
+    return Ports(*(next(free) for _ in Ports._fields))
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as trying:
+        try:
+            trying.bind(("127.0.0.1", port))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            return False
+    return True
 
 
 # --- what it must do
