@@ -10,7 +10,7 @@ tests average a fifth of a second. A test that takes more than a few seconds, or
 that the standard tier does not install (see `REQUIREMENTS` in packaging/testrun.py), belongs in
 another part.
 
-CI should take at most 30 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
+CI must take at most 25 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
