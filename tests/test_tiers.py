@@ -189,7 +189,7 @@ def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
     assert "tests/release" in tiers.SELECTION
     assert tiers.selection_of("tests/release/test_stored_data.py::test_any[ee5fa55e]")
     upgrade = "tests/release/test_rolling_upgrade.py::test_any"
-    assert tiers.selection_of(f"{upgrade}[b6d50217]")
+    assert tiers.selection_of(f"{upgrade}[e1a6caac]")
     assert tiers.selection_of(f"{upgrade}[1225d80]")
     assert not tiers.selection_of(f"{upgrade}[ee5fa55e]")
     for test in (

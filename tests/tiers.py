@@ -330,7 +330,7 @@ SELECTION: Final = (
 )
 """What CI runs of the other parts: folders, files, test functions, or single cases."""
 
-_BETWEEN: Final = r".*\[.*(ee5fa55e|cd694862).*"
+_BETWEEN: Final = r".*\[.*(ee5fa55e|cd694862|b6d50217).*"
 """The cases for the releases between the first and the last."""
 
 LEFT_OUT: Final = (

@@ -1,8 +1,9 @@
-"""Writes and starts the pinned cluster in which one node has missed a tombstone collection.
+"""Writes and starts the pinned cluster in which one node has missed deletions.
 
-The last node was switched off a month before the pin, and the owner then changed files. The two
-others have since collected the tombstones without it, and have stored `missed_gc` for it. It still
-has the deleted files. The manifest has these fields:
+The last node was switched off a month before the pin, and the owner then changed files. It still
+has the deleted files. In release 0.3.0, the two others have since collected the tombstones without
+it, and have stored `missed_gc` for it. In later releases, they still have the tombstones, which are
+due for collection. The manifest has these fields:
 
     intact, absent    the numbers of the nodes
     kept              the SHA-256 of each file that all nodes have
@@ -12,8 +13,6 @@ has the deleted files. The manifest has these fields:
 
 import contextlib
 import hashlib
-import re
-import time
 
 from tests.cluster.processes import ProcessCluster, start_together
 from tests.release.answers import parse_xml, send
@@ -33,21 +32,6 @@ time.time_ns = lambda: time_ns() - {_MONTH_SECONDS} * 10**9
 time.time = lambda: time.time_ns() / 1e9
 """
 """Sets the node's clock back, and lets it accept requests that are signed with the real time."""
-_PROMPT_COLLECTION = """
-import sys
-import garage_lite.core.table.tombstones as rules
-import garage_lite.core.workers.table.tombstone_gc as worker
-from garage_lite.core.cluster.sync.tombstone_gc import TombstoneCollector
-rules.RETRY_US, worker.POLL_SECONDS = 10**6, 1.0
-drop = TombstoneCollector._drop
-async def logged(self, dead, rows):
-    await drop(self, dead, rows)
-    for key, _ in rows:
-        print(f"collected without {[node.hex() for node in dead]}: {key}", file=sys.stderr)
-TombstoneCollector._drop = logged
-"""
-"""Shortens the waits between attempts, and logs each tombstone that is collected."""
-_QUIET_SECONDS = 5
 
 
 def _put(data, names, seed=""):
@@ -62,25 +46,6 @@ def _put(data, names, seed=""):
 
 def _names(folder, count):
     return [f"{folder}/{number:02}" for number in range(count)]
-
-
-def _collected(node, absent):
-    """Return the row keys of the tombstones that a node has collected, as text."""
-    found = re.findall("collected without (.*?): (.*)", node.log.read_text())
-    assert all(dead == str([absent.id()]) for dead, _ in found), found
-    return "\n".join(key for _, key in found)
-
-
-def _until_collected(cluster, names):
-    *intact, absent = cluster.nodes
-
-    def is_done():
-        before = [_collected(node, absent) for node in intact]
-        time.sleep(_QUIET_SECONDS)
-        is_quiet = before == [_collected(node, absent) for node in intact]
-        return is_quiet and all(name in keys for name in names for keys in before)
-
-    cluster.until(is_done)
 
 
 def write_absence(directory):
@@ -103,9 +68,9 @@ def write_absence(directory):
         files |= {folder: _put(data, _names(folder, 4)) for folder in ("replaced", "added")}
         for node in intact:
             node.stop()
-            node.preamble = _PROMPT_COLLECTION
+            node.preamble = ""
         start_together(intact)
-        _until_collected(cluster, files["deleted"])
+        cluster.until(lambda: all(node.connections() == 1 for node in intact))
         for node in intact:
             node.stop()
     finally:

@@ -14,6 +14,7 @@ the tests pick up. Never edit or regenerate the files of a published release. Th
     loss.tar.xz, loss.json           a node with an unaccepted loss, and its backup (the same)
     unfinished.tar.xz, .json         a node that was killed during its jobs (see unfinished.py)
     absence.tar.xz, .json            a cluster with a node that was off for a month (see absence.py)
+    household.tar.xz, .json          a file index, a drive's key and an import (see household.py)
 
 single.tar.xz also holds a backup of its node.
 
@@ -31,7 +32,7 @@ from pathlib import Path
 from garage_lite import __version__
 from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
-from tests.release import absence, backups, interface, unfinished
+from tests.release import absence, backups, household, interface, unfinished
 from tests.release.answers import changed_answers
 from tests.release.archives import BACKUP_FOLDER, PINNED, pack
 from tests.release.dataset import AFTER_SNAPSHOT
@@ -182,6 +183,7 @@ def write_release(commit):
     write_archive(target, "loss", backups.write_loss)
     write_archive(target, "unfinished", unfinished.write_unfinished)
     write_archive(target, "absence", absence.write_absence)
+    write_archive(target, "household", household.write_household)
 
 
 def main(commit):

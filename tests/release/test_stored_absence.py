@@ -1,4 +1,4 @@
-"""A node returns that has missed a tombstone collection of a pinned release (see absence.py)."""
+"""A node returns that has missed a month in a cluster of a pinned release (see absence.py)."""
 
 import pytest
 
@@ -53,6 +53,7 @@ def test_the_node_was_updated_before_the_others(absence, release, tmp_path_facto
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("release", ["b6d50217"])
 def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, tmp_path_factory):
     """With one intact node dead, the release serves nothing, even after that node's removal."""
     (survivor, dead), absent, cluster = absence.intact, absence.absent, absence.cluster

@@ -50,7 +50,7 @@ def differences(ours, theirs, path=""):
     return [line for one, other, at in pairs for line in differences(one, other, f"{path}.{at}")]
 
 
-def test_the_last_release_reads_every_record_that_has_a_new_field(tmp_path_factory):
+def test_the_last_strict_release_reads_every_record_that_has_a_new_field(tmp_path_factory):
     """The examples that leave fields at their defaults also show that no default has changed."""
     command = [sys.executable, released_readers.__file__, shared_tree(RELEASE, tmp_path_factory)]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
