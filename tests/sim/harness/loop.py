@@ -282,9 +282,9 @@ class SimLoop(asyncio.BaseEventLoop):
             if free_at <= self._now and not self._jobs[executor]:
                 del self._free_at[executor], self._jobs[executor]
 
-    def jump_if_quiet(self, seconds: float = JUMP_SECONDS) -> None:
-        """Move the clock forward by `seconds`, unless something is due within QUIET_SECONDS."""
-        near = self._now + QUIET_SECONDS
+    def jump_if_quiet(self, seconds: float = JUMP_SECONDS, quiet: float = QUIET_SECONDS) -> None:
+        """Move the clock forward by `seconds`, unless something is due within `quiet` seconds."""
+        near = self._now + quiet
         if not self._soon and all(one > near or one.cancelled() for one in self._timers):
             self._now += seconds
 
@@ -390,6 +390,17 @@ async def fast_forward(seconds: float) -> None:
         await asyncio.sleep(loop.random.uniform(0.5, 1))
         loop.jump_if_quiet()
     await asyncio.sleep(end - loop.time())
+
+
+async def suspend(seconds: float) -> None:
+    """Move the clock forward in one step once the cluster is quiet, as if all machines were
+    suspended. Each timer that became due then fires once."""
+    loop = _loop()
+    end, quiet = loop.time() + seconds, QUIET_SECONDS
+    while loop.time() < end:
+        await asyncio.sleep(loop.random.uniform(0.5, 1))
+        loop.jump_if_quiet(seconds, quiet)
+        quiet *= 0.95  # Some workers poll ten times a second while they wait for a peer.
 
 
 @contextlib.contextmanager
