@@ -127,6 +127,12 @@ class SimNode:
     def is_up(self) -> bool:
         return self.running is not None
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the node runs, but serves nothing because it was removed before its handover."""
+        handover = self.running and getattr(self.running.layout, "handover", None)
+        return bool(handover and handover.is_outdated)
+
     async def start(self) -> None:
         """Start the node on the current contents of the disk. Startup errors propagate."""
         assert self.process is None, "already running"
@@ -305,6 +311,9 @@ class Cluster:
 
     def up(self) -> list[SimNode]:
         return [node for node in self.nodes if node.is_up]
+
+    def serving(self) -> list[SimNode]:
+        return [node for node in self.up() if not node.is_outdated]
 
     def _running(self) -> list[Any]:
         return [node.running.layout for node in self.nodes if node.running is not None]

@@ -59,7 +59,7 @@ async def alike(run: Run) -> None:
 
 async def at_rest(run: Run) -> None:
     """Give the cluster time to settle, then check every disk."""
-    for node in run.cluster.up():
+    for node in run.cluster.serving():
         if node.was_killed:
             await node.run(_scrub)
     await fast_forward(SETTLE_SECONDS)
@@ -69,7 +69,7 @@ async def at_rest(run: Run) -> None:
     run.wrong += unreclaimed(run)
     run.wrong += await _differences(run)
     rows: dict[bytes, bytes] = {}
-    for node in run.cluster.up():
+    for node in run.cluster.serving():
         run.wrong += await node.run(orphans)
         if node.running is not None:
             rows |= raw_rows(node.running, bytes((Table.OBJECT,)), bytes((_LOCAL,)))
@@ -84,7 +84,7 @@ async def _differences(run: Run) -> list[str]:
 
 def unsettled_layouts(run: Run) -> list[str]:
     """Check that every layout change has finished, with the same version on all nodes."""
-    active = {n.number: n.running.layout.history.active for n in run.cluster.up() if n.running}
+    active = {n.number: n.running.layout.history.active for n in run.cluster.serving() if n.running}
     first = next(iter(active.values()))
     if len(first) == 1 and all(versions == first for versions in active.values()):
         return []
@@ -111,7 +111,7 @@ def broken_indexes(run: Run) -> list[str]:
 def unreclaimed(run: Run) -> list[str]:
     """Check that compaction and conversion have done their work."""
     wrong = []
-    for node in run.cluster.up():
+    for node in run.cluster.serving():
         lines = wasted_space(node.running.metadata, node.files, run.cluster.pack_bytes)
         lines += [
             f"{extent.path} was not converted" for extent in single_files(node.files).values()
@@ -144,7 +144,7 @@ def replicas_that_differ(run: Run) -> list[str]:
 
     Counters are excluded, because each replica keeps its own.
     """
-    nodes = {node.id: node.running for node in run.cluster.up() if node.running is not None}
+    nodes = {node.id: node.running for node in run.cluster.serving() if node.running is not None}
     lookup = next(iter(nodes.values())).layout.lookup
     by_table = {
         table: {
@@ -174,7 +174,7 @@ def replicas_that_differ(run: Run) -> list[str]:
 def miscounted(run: Run) -> list[str]:
     """Check that each replica's counters for the bucket match its own rows."""
     wrong = []
-    for node in run.cluster.up():
+    for node in run.cluster.serving():
         running, bucket = node.running, run.bucket.id
         if running is None or not running.layout.lookup.holds(node.id, bucket[0]):
             continue
@@ -190,7 +190,7 @@ def miscounted(run: Run) -> list[str]:
 async def without_blocks(run: Run) -> list[str]:
     """Report referenced blocks that are missing from nodes that should store them."""
     wrong: list[str] = []
-    for node in run.cluster.up():
+    for node in run.cluster.serving():
         if node.running is None:
             continue
         holds = functools.partial(node.running.layout.lookup.holds, node.id, data=True)

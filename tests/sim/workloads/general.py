@@ -65,10 +65,10 @@ async def each(
 
 
 async def look(run: Run) -> None:
-    """Read every key that was ever written, and list the bucket, through every node."""
+    """Read every key that was ever written, and list the bucket, through every serving node."""
     client = run.client("at rest")
     keys = sorted({op.key for op in run.journal.operations if op.key})
-    for node in run.cluster.nodes:
+    for node in run.cluster.serving():
         for key in keys:
             await client.get(key, node)
         await client.listing(node)
