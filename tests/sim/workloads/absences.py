@@ -1,10 +1,11 @@
-"""Keeps a box off or cut off for days to a year, with deletions, restarts and one lost box."""
+"""Keeps a box off or cut off for days to a year, while files, settings and boxes change."""
 
 from __future__ import annotations
 
 import asyncio
 
-from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.model.rowkeys import Table, in_bucket, table_of, timestamp_of
 from garage_lite.core.table.tombstones import is_tombstone_row
 from garage_lite.core.workers.table.tombstone_gc import POLL_SECONDS
 from tests.sim.harness.convergence import alike, raw_rows
@@ -12,6 +13,7 @@ from tests.sim.harness.history import Outcome
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.simulation import Workload, simulate
 from tests.sim.workloads.operator import Operator
+from tests.sim.workloads.owner import Owner, members, wait_days
 
 DAY_US = 86_400_000_000
 DAYS = (2, 11, 30, 100, 365)
@@ -69,8 +71,8 @@ class Household:
             await asyncio.sleep(0.2)
 
     async def check(self):
-        """Check the listing and every file through each running node."""
-        for node in self.run.cluster.up():
+        """Check the listing and every file through each serving node."""
+        for node in self.run.cluster.serving():
             listed = self.require(await self.run.client("check", node.number).listing()).found
             if listed is not None and (differing := listed ^ set(self.kept())):
                 self.run.wrong.append(f"node {node.number} lists wrongly: {sorted(differing)}")
@@ -85,7 +87,15 @@ class Household:
 
 def tombstones(node):
     rows = raw_rows(node.running, bytes((Table.OBJECT,)), bytes((Table.CASCADE,)))
-    return [key for key, value in rows.items() if is_tombstone_row(key, value)]
+    return [row[0] for row in rows.items() if is_tombstone_row(*row) and not _is_listed(*row)]
+
+
+def _is_listed(key, value):
+    """Return whether clients see a row, as they do the delete markers of a versioned bucket."""
+    if table_of(key) != Table.OBJECT:
+        return False
+    version = ObjectVersion.decode(timestamp_of(key), value)
+    return not (version.removed or version.is_tombstone)
 
 
 async def _restart(run, node):
@@ -97,7 +107,7 @@ async def _restart(run, node):
     await asyncio.sleep(20)
 
 
-async def _stay_away(run, home, away, others):
+async def _stay_away(run, home, owner, away, others):
     chance, cluster = run.random, run.cluster
     await home.store(away.number, 2)  # It leaves with tombstones of its own.
     await home.delete(away.number, 1)
@@ -109,6 +119,7 @@ async def _stay_away(run, home, away, others):
     for _ in range(2):
         await home.delete(chance.choice(others), 3)
         await home.store(chance.choice(others), 3)
+        await owner.work([cluster.nodes[number] for number in others])
         await pass_days(run, days / 2)
         if chance.random() < 0.5:
             await _restart(run, chance.choice(cluster.up()))
@@ -122,11 +133,12 @@ async def a_box_is_away(run):
     numbers = [node.number for node in cluster.nodes[:-1]]
     if chance.random() < 0.5:
         await cluster.nodes[-1].stop()  # There is no spare box.
-    home, operator = Household(run), Operator(run, in_console=chance.random() < 0.5)
+    home, owner = Household(run), await Owner.begin(run)
+    operator = Operator(run, in_console=chance.random() < 0.5, on_risk=owner.report_loss)
     await home.store(0, 12)
     away = cluster.nodes[chance.choice(numbers)]
     others = [number for number in numbers if number != away.number]
-    await _stay_away(run, home, away, others)
+    await _stay_away(run, home, owner, away, others)
     lost = chance.choice((None, None, away.number, *others))
     if lost is None or chance.random() < 0.3:
         cluster.network.heal()
@@ -142,6 +154,7 @@ async def a_box_is_away(run):
         await asyncio.sleep(30)
     await operator.follow_advice(chance.choice([n for n in others if n != lost]))
     await home.check()
+    await owner.check()
     for _ in range(3):
         await pass_days(run, 1.2)
     for node in cluster.up():
@@ -149,11 +162,37 @@ async def a_box_is_away(run):
             run.wrong.append(f"node {node.number} has recovered, although it had lost nothing")
         if left := tombstones(node):
             run.wrong.append(f"node {node.number} still has {len(left)} tombstones")
+    await owner.reuse_deleted_names(members(run))
 
     async def check_with_all_nodes():
         """A box that was removed may be switched on after all."""
         await alike(run)
         await asyncio.sleep(30)
         await home.check()
+        await owner.check()
 
     run.last_checks.append(check_with_all_nodes)
+
+
+async def rules_change_during_an_absence(run):
+    """Keep the box that applies a bucket's rules away, briefly enough that it trusts its clock."""
+    chance, cluster = run.random, run.cluster
+    owner = await Owner.begin(run)
+    rows = in_bucket(Table.OBJECT, chance.choice((owner.plain, owner.bin, owner.bin)).id)
+    away = next(node for node in cluster.nodes if node.running.tables.is_first_replica(rows))
+    others = [node for node in cluster.nodes if node is not away]
+    await owner.cut_off_during_request(away)
+    if chance.random() < 0.5:
+        away.kill(power=True)
+    run.seen.append(f"node {away.number} is {'cut off' if away.is_up else 'off'}")
+    await owner.work(others)
+    await wait_days(chance.choice((2, 5, 5)))
+    await owner.work(others)
+    if not away.is_up and chance.random() < 0.5:  # It is switched on before its link works.
+        await away.start()
+        await asyncio.sleep(10)
+    await cluster.mend()
+    await fast_forward(100)
+    await owner.check()
+    await owner.work_for_days(cluster.nodes)
+    await owner.check()

@@ -1,6 +1,6 @@
-"""Directed scenarios in which nodes die, or uploads fail, during a layout change.
+"""Scenarios in which nodes retire or die, or uploads fail, during a layout change.
 
-As in tests/sim/workloads/directed.py, each fault is timed to exercise one rule of the protocol.
+As in tests/sim/workloads/directed.py, most faults are timed to exercise one rule of the protocol.
 """
 
 from __future__ import annotations
@@ -18,10 +18,13 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.rowkeys import Table, block_of
 from garage_lite.core.workers.block.resync import failed_entries
+from tests.sim.harness import faults
 from tests.sim.harness.blocks import stored_blocks
-from tests.sim.harness.convergence import left_over, raw_rows, unsettled_layouts
+from tests.sim.harness.convergence import alike, left_over, raw_rows, unsettled_layouts
 from tests.sim.harness.history import Outcome
+from tests.sim.harness.stored_versions import stored_parts
 from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
+from tests.sim.workloads.owner import Owner, members
 from tests.sim.workloads.pairs import NODES
 
 NEW = (3, 4, 5)
@@ -52,6 +55,10 @@ async def settled(run):
     await run.cluster.until(lambda: not unsettled_layouts(run), SETTLE_SECONDS)
 
 
+async def drained(run, node):
+    await run.cluster.until(lambda: node.running.workers.drain.empty, SETTLE_SECONDS)
+
+
 async def acknowledged(run):
     """Wait until every running node knows that all nodes have acknowledged the newest version."""
 
@@ -60,6 +67,70 @@ async def acknowledged(run):
         return all(one.lookup.ack_floor == one.history.current.number > 1 for one in layouts)
 
     await run.cluster.until(holds)
+
+
+def with_owner(drive):
+    """Let the owner work before and after a scenario, and then switch the removed nodes on."""
+
+    async def extended(run):
+        owner = await Owner.begin(run)
+        await drive(run)
+        await owner.work_for_days(members(run))
+        await run.cluster.mend()
+        await asyncio.sleep(25)
+        await owner.check()
+
+    return extended
+
+
+# --- running nodes
+
+
+async def a_box_retires(run):
+    """Replace a running box while the owner works. It must end up empty, even if it is slow, and
+    may then take a role again."""
+    chance, cluster = run.random, run.cluster
+    owner = await Owner.begin(run)
+    everyone = range(len(cluster.nodes))
+    old = chance.choice(cluster.nodes[:-1])
+    slow = holding(run, SYNC, everyone, [old.number])
+    cluster.loop.call_later(chance.choice((0, 5, 40)), slow.let_go)
+    await change(run, [number for number in everyone if number != old.number])
+    await owner.work(cluster.nodes)
+    await settled(run)
+    await drained(run, old)
+    await owner.work_for_days(members(run))
+    if left := {part for bucket in owner.buckets for part in stored_parts(old, bucket.id)}:
+        run.wrong.append(f"node {old.number} has retired, and still stores {sorted(left)}")
+    if chance.random() < 0.5:
+        await old.stop()
+        await old.start()
+        await change(run, everyone)
+        await settled(run)
+    await owner.check()
+
+
+async def versions_across_layouts(run):
+    """Change files during random layout changes and faults, and settings before and after."""
+    cluster = run.cluster
+    owner = await Owner.begin(run)
+    await owner.change_settings(members(run))
+    troubles = (*faults.LAYOUTS * 3, *faults.NETWORK, *faults.MACHINES)
+    injector = faults.FaultInjector(cluster, run.random, troubles)
+
+    async def work():
+        for _ in range(3):
+            await asyncio.sleep(run.random.uniform(0, 4))
+            await owner.change_files(cluster.up() or cluster.nodes)
+        injector.enough = True
+
+    with owner.allowing_failures():
+        await run.together(work(), injector.work())
+    run.seen += injector.made
+    await cluster.mend()
+    await alike(run)
+    await owner.work_for_days(members(run))
+    await owner.check()
 
 
 # --- dead nodes
@@ -80,6 +151,7 @@ async def one_acceptor_survives(run):
     await change(run, NEW)
     await skip(run, run.random.choice((survivor, *NEW)), allow=True)
     await settled(run)
+    await drained(run, run.cluster.nodes[survivor])
     run.cluster.nodes[survivor].kill(power=False)
     for number in NEW:
         await run.client(f"at {number}", number).get("key")
@@ -163,7 +235,7 @@ async def the_first_replicas_retire(run):
     await change(run, (4, 5, 6))
     await settled(run)
     for node in run.cluster.nodes[:4]:
-        await run.cluster.until(lambda n=node: n.running.workers.drain.empty, SETTLE_SECONDS)
+        await drained(run, node)
         await node.stop()
     rows = {}
     for node in run.cluster.up():

@@ -14,6 +14,7 @@ from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.server.admin_context import admin_context
 from garage_lite.web.admin.operations import bound_operations, call
 from garage_lite.web.admin.protocol.errors import AdminError
+from tests.sim.harness.cluster import CAPACITY
 
 _NO_MESH = SimpleNamespace(published_addresses=tuple, bound=None)
 TURNING_ON = ("wait", "switch_on")
@@ -22,14 +23,16 @@ PAUSE_SECONDS = 10
 
 
 class Operator:
-    def __init__(self, run, *, in_console=False):
-        """With `in_console`, a lost box is removed with "This box is gone"."""
+    def __init__(self, run, *, in_console=False, on_risk=None):
+        """With `in_console`, a lost box is removed with "This box is gone". `on_risk` gets the
+        remaining boxes when the operator accepts that writes may be lost."""
         self.run = run
         self.in_console = in_console
         self.lost = set()
         """The numbers of the boxes that will never come back."""
         self.done = []
         """The names of the actions so far."""
+        self._on_risk = on_risk
         self._contexts = {}
 
     async def ask(self, number, operation, parameters=None):
@@ -55,7 +58,7 @@ class Operator:
         end = cluster.loop.time() + seconds
         while cluster.loop.time() < end:
             answers = {node.number: await self.troubles(node.number) for node in cluster.up()}
-            if not any(each["troubles"] or each["notices"] for each in answers.values()):
+            if not any(map(_needs_attention, answers.values())):
                 return
             try:
                 await self._act(number, answers[number])
@@ -92,6 +95,8 @@ class Operator:
 
     async def _perform(self, number, action):
         self._note(action["name"])
+        if action["name"] == "give_up_data":
+            self._accept_risk()
         for each in action["calls"]:
             body = json.loads(each["body"])
             parameters = each["query"] | {"body": body} if each["query"] else body
@@ -104,11 +109,66 @@ class Operator:
         for spare in preview["replacements"][:1]:
             request["replacement"] = spare["id"]
         self._note(f"gone, {preview['verdict']}")
+        if preview["verdict"] != "safe":
+            self._accept_risk()
         await self.ask(number, "RemoveLostNodes", request)
+
+    async def remove_with_commands(self, number):
+        """Run `layout remove`, `layout apply` and `layout skip-dead-nodes` for the lost boxes.
+
+        A spare box that is running gets a role. Several lost boxes need `--allow-missing-data`.
+        """
+        cluster = self.run.cluster
+        roles = cluster.nodes[number].running.layout.history.current.roles
+        changes = [{"id": node.hex(), "remove": True} for node in cluster.ids(sorted(self.lost))]
+        changes += [_role(node) for node in cluster.up() if node.id not in roles]
+        self._note("layout remove")
+        if is_risky := len(self.lost) > 1:
+            self._accept_risk()
+        request = {"version": await self._apply(number, changes), "allowMissingData": is_risky}
+        await self.ask(number, "ClusterLayoutSkipDeadNodes", request)
+
+    async def give_role(self, number, node):
+        """Give a box a role. That may be refused only if the box is outdated."""
+        self._note("layout assign")
+        try:
+            await self._apply(number, [_role(node)])
+        except AdminError as refusal:
+            if not node.is_outdated:
+                raise
+            self.run.seen.append(f"refused: {refusal.line}")
+            await self.ask(number, "RevertClusterLayout")
+
+    async def empty_if_outdated(self, node):
+        """Start a box with empty disks if its old data keeps it from taking up its role."""
+        if node.is_outdated:
+            self._note("start empty")
+            await node.stop()
+            self.run.cluster.empty(node.number)
+            await node.start()
+
+    async def _apply(self, number, changes):
+        version = self.run.cluster.nodes[number].running.layout.history.current.number + 1
+        await self.ask(number, "UpdateClusterLayout", {"roles": changes})
+        await self.ask(number, "ApplyClusterLayout", {"version": version})
+        return version
+
+    def _accept_risk(self):
+        if self._on_risk is not None:
+            self._on_risk([node for node in self.run.cluster.up() if node.number not in self.lost])
 
     def _note(self, name):
         self.done.append(name)
         self.run.seen.append(f"{self.run.cluster.loop.time():.0f} operator: {name}")
+
+
+def _needs_attention(found):
+    """Lifecycle rules pause after a step of the clocks, and resume by themselves a day later."""
+    return found["notices"] or any(one["kind"] != "lifecycle_paused" for one in found["troubles"])
+
+
+def _role(node):
+    return {"id": node.id.hex(), "zone": f"zone{node.number}", "capacity": CAPACITY, "tags": []}
 
 
 def _to_turn_on(found):

@@ -23,7 +23,9 @@ from tests.sim.workloads import (
     object_lock,
     one_block,
     ranges,
+    removed_boxes,
     space,
+    tombstone_collection,
     versioning,
 )
 from tests.sim.workloads.general import (
@@ -112,7 +114,7 @@ SCENARIOS: Final[dict[str, Workload]] = {
         directed.rows_come_late, (linearizable,), (), look, nodes=(3,), spare=3, seeds=2
     ),
     "one acceptor survives": Workload(
-        layout_changes.one_acceptor_survives,
+        layout_changes.with_owner(layout_changes.one_acceptor_survives),
         (linearizable, readable),
         (),
         look,
@@ -121,9 +123,33 @@ SCENARIOS: Final[dict[str, Workload]] = {
         seeds=3,
     ),
     "a survivor is slow": Workload(
-        layout_changes.a_survivor_is_slow, (linearizable,), (), look, (3,), spare=3, seeds=3
+        layout_changes.with_owner(layout_changes.a_survivor_is_slow),
+        (linearizable,),
+        (),
+        look,
+        (3,),
+        spare=3,
+        seeds=3,
     ),
     "a box is away": Workload(absences.a_box_is_away, (), (), nodes=(3, 3, 4), spare=1, seeds=60),
+    "rules change during an absence": Workload(
+        absences.rules_change_during_an_absence, (), (), nodes=(3, 3, 4), seeds=20
+    ),
+    "a collection is interrupted": Workload(
+        tombstone_collection.a_collection_is_interrupted, (), (), nodes=(3, 3, 4), seeds=20
+    ),
+    "a removed box returns": Workload(
+        removed_boxes.a_removed_box_returns, (), (), nodes=(3, 3, 4), spare=1, seeds=40
+    ),
+    "recent writes are given up": Workload(
+        removed_boxes.recent_writes_are_given_up, (), (), nodes=(3,), seeds=20
+    ),
+    "a box retires": Workload(
+        layout_changes.a_box_retires, (), (), nodes=(3,), copies=(1, 2, 3, 3), spare=1, seeds=15
+    ),
+    "versions across layouts": Workload(
+        layout_changes.versions_across_layouts, (), (), nodes=(3,), spare=1, seeds=15
+    ),
     "an upload is refused": Workload(
         layout_changes.an_upload_is_refused, (), (), nodes=(3,), spare=4, seeds=2
     ),
