@@ -387,7 +387,8 @@ def _queue_new_tombstones(
         was = before.get(key)
         marker = not version.has_data and version.supersedes is Supersedes.ALL
         if version.removed:
-            became_tombstone = was is None or not was.removed
+            is_collecting = version.aborted and marker  # See tombstones.py.
+            became_tombstone = was is None or not (was.removed or is_collecting)
         else:
             became_tombstone = marker and is_only_row and (was is None or len(before) > 1)
         if became_tombstone:

@@ -1,11 +1,12 @@
-"""Two-phase tombstone collection: all replicas first store a tombstone, then all drop it.
+"""The messages of tombstone collection. core/table/tombstones.py has its rules.
 
-    tombstones/hold:   [layout version, [], [[key, value], ...]]
+    tombstones/hold:   [layout version, [], [[key, value], ...], true]
                        -> [index of each row that is durable here with exactly this value, ...]
     tombstones/forget: [layout version, [], [[key, value], ...]] -> nil
 
 In the empty list, releases up to 0.3.0 name the replicas that they do not want to wait for. Such a
-request is refused.
+request is refused. Releases up to 0.4.0 do not send the `true`, and drop tombstones without marking
+them. The response to them leaves out the rows that need the mark, which a newer replica collects.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.sync.digest import shard_of
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.table.tombstones import is_tombstone_row
+from garage_lite.core.table.tombstones import is_harmless, is_tombstone_row, marked_aborted
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 HOLD: Final = "tombstones/hold"
@@ -48,24 +49,44 @@ class TombstoneCollector:
         cluster.endpoints.serve(HOLD, self._on_hold)
         cluster.endpoints.serve(FORGET, self._on_forget)
 
+    async def mark(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
+        """Mark as aborted the tombstones that all replicas have, and return those that all have
+        marked. Raises RPC errors."""
+        held = await self._hold(owners, rows)
+        marked = [(key, marked_aborted(key, value) or value) for key, value in held]
+        if marked == held:
+            return held
+        await self._store(marked)
+        return await self._hold(owners, marked)
+
     async def collect(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
         """Drop tombstones on all replicas, including this node, and return those that were dropped.
 
         Raises RPC errors.
         """
-        others = [node for node in owners if node != self._cluster.node]
-        responses = await asyncio.gather(*(self._call(node, HOLD, rows) for node in others))
-        held = set(range(len(rows)))
-        for response in responses:
-            held &= set(response) if isinstance(response, list) else set()
-        agreed = [row for index, row in enumerate(rows) if index in held]
-        if agreed:
-            await asyncio.gather(*(self._call(node, FORGET, agreed) for node in others))
+        if agreed := await self._hold(owners, rows):
+            await self._call_others(owners, FORGET, agreed)
             await self._rows.drop_equal(agreed)
         return agreed
 
+    async def _hold(self, owners: Sequence[NodeId], rows: Sequence[Row]) -> list[Row]:
+        held = set(range(len(rows)))
+        for response in await self._call_others(owners, HOLD, rows):
+            held &= set(response) if isinstance(response, list) else set()
+        return [row for index, row in enumerate(rows) if index in held]
+
+    async def _store(self, rows: Sequence[Row]) -> None:
+        updates = [Update(*row) for row in rows]
+        await self._rows.write(updates, (), WriteFlags.MERGE | WriteFlags.DELETES)
+
+    async def _call_others(
+        self, owners: Sequence[NodeId], endpoint: str, rows: Sequence[Row]
+    ) -> list[Any]:
+        others = (node for node in owners if node != self._cluster.node)
+        return await asyncio.gather(*(self._call(node, endpoint, rows) for node in others))
+
     async def _call(self, node: NodeId, endpoint: str, rows: Sequence[Row]) -> Any:
-        payload = [self._layout.lookup.versions[-1], [], rows]
+        payload = [self._layout.lookup.versions[-1], [], rows, True]
         reply = await self._cluster.call(
             node, endpoint, payload, timeout=CALL_SECONDS, priority=BACKGROUND
         )
@@ -75,10 +96,13 @@ class TombstoneCollector:
 
     async def _on_hold(self, request: RpcRequest) -> list[int]:
         rows = self._read(request)
-        await self._rows.write(
-            [Update(*row) for row in rows], (), WriteFlags.MERGE | WriteFlags.DELETES
-        )
-        return [index for index, (key, value) in enumerate(rows) if self._view.get(key) == value]
+        await self._store(rows)
+        sender_marks = request.payload[3:4] == [True]
+        return [
+            index
+            for index, (key, value) in enumerate(rows)
+            if self._view.get(key) == value and (sender_marks or is_harmless(key, value))
+        ]
 
     async def _on_forget(self, request: RpcRequest) -> None:
         await self._rows.drop_equal(self._read(request))

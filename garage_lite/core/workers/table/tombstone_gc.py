@@ -34,10 +34,13 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.sync.digest import shard_of
 from garage_lite.core.table.schema import Change, Removal, bounded_parts, row_bytes
 from garage_lite.core.table.tombstones import (
+    MARKED_WAIT_US,
     done,
     due_before,
     is_tombstone_row,
+    may_drop,
     postpone_for_retry,
+    postpone_marked,
     postpone_until_turn,
     queue_entry,
     row_of,
@@ -112,7 +115,7 @@ class TombstoneGcWorker:
             await self._tables.write(changes, deletes_only=True)
             self._collected += len(due)
             return BUSY
-        groups: dict[tuple[NodeId, ...], list[bytes]] = {}
+        groups: dict[tuple[NodeId, ...], list[QueueEntry]] = {}
         ended: list[Change] = []
         for queue_key, state in due:
             owners = self._owners(row_of(queue_key))
@@ -123,9 +126,9 @@ class TombstoneGcWorker:
             elif later := postpone_until_turn(queue_key, state, owners.index(self._node)):
                 ended += later
             else:
-                groups.setdefault(owners, []).append(queue_key)
-        for owners, queue_keys in groups.items():
-            ended += await self._collect(owners, queue_keys)
+                groups.setdefault(owners, []).append((queue_key, state))
+        for owners, entries in groups.items():
+            ended += await self._collect(owners, entries)
         if ended:
             await self._tables.write(ended, deletes_only=True)
         return BUSY
@@ -172,7 +175,8 @@ class TombstoneGcWorker:
             return True
         view = self._tables.durable()
         newest_us = int.from_bytes(view.get(unqueued) or b"") * 1000
-        waiting = view.scan(due_before(now_us)[1], after_prefix(bytes((Table.TOMBSTONE,))))
+        later = due_before(now_us + MARKED_WAIT_US)[1]
+        waiting = view.scan(later, after_prefix(bytes((Table.TOMBSTONE,))))
         return newest_us + _DELAY_US <= now_us and not any(keys for keys, _ in waiting)
 
     def _is_garbage(self, key: bytes, value: bytes) -> bool:
@@ -181,30 +185,31 @@ class TombstoneGcWorker:
         version = ObjectVersion.decode(timestamp_of(key), value)
         return version.removed or version.is_tombstone
 
-    async def _collect(self, owners: Sequence[NodeId], queue_keys: Sequence[bytes]) -> list[Change]:
-        """Try to drop the tombstones on all replicas, and return the resulting changes to their
-        queue rows."""
-        rows = []
-        for queue_key in queue_keys:
-            value = self._value(queue_key)
-            if value is not None and not self._is_unsafe_to_drop(row_of(queue_key)):
-                rows.append((row_of(queue_key), value))
-        dropped: list[tuple[bytes, bytes]] = []
+    async def _collect(self, owners: Sequence[NodeId], due: Sequence[QueueEntry]) -> list[Change]:
+        """Try to mark or drop the tombstones on all replicas, and return the resulting changes to
+        their queue rows."""
+        to_mark: dict[bytes, bytes] = {}
+        to_drop: dict[bytes, bytes] = {}
+        for queue_key, state in due:
+            key, value = row_of(queue_key), self._value(queue_key)
+            if value is not None and not self._is_unsafe_to_drop(key):
+                (to_drop if may_drop(key, value, state) else to_mark)[key] = value
+        marked: dict[bytes, bytes] = {}
+        dropped: dict[bytes, bytes] = {}
         try:
-            for part in bounded_parts(rows, row_bytes):
-                dropped += await self._calls.collect(owners, part)
+            for part in bounded_parts([*to_mark.items()], row_bytes):
+                marked.update(await self._calls.mark(owners, part))
+            for part in bounded_parts([*to_drop.items()], row_bytes):
+                dropped.update(await self._calls.collect(owners, part))
         except (Unavailable, PeerFailed) as error:
-            log.debug("%d tombstones are not forgotten yet: %s", len(rows), error)
+            log.debug("%d tombstones are not forgotten yet: %s", len(due) - len(dropped), error)
         self._collected += len(dropped)
-        gone = {key for key, _ in dropped}
         now_us = self._clock.now_us()
         ended: list[Change] = []
-        for queue_key in queue_keys:
-            ended += (
-                [done(queue_key)]
-                if row_of(queue_key) in gone
-                else postpone_for_retry(queue_key, now_us)
-            )
+        for queue_key, _ in due:
+            key = row_of(queue_key)
+            postpone = postpone_marked if key in marked else postpone_for_retry
+            ended += [done(queue_key)] if key in dropped else postpone(queue_key, now_us)
         return ended
 
     def _owners(self, key: bytes) -> tuple[NodeId, ...]:
