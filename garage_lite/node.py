@@ -444,7 +444,6 @@ async def _start_peering(
     if isinstance(peers, Mesh):
         peers.book.layout_nodes = lambda: sync.layout.lookup.nodes
         await peers.start(state)
-        peers.on_connected(lambda *_: exchange.wake())
         peers.on_connected(lambda *_: sync.peers.wake())
 
 

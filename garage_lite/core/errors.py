@@ -360,6 +360,10 @@ class RunsTwice(Unavailable):
     Stop the other process, or give this one its own node_key."""
 
 
+class NodeOutdated(QuorumNotReached):
+    """The cluster has gone on without this node."""
+
+
 class LayoutFork(NodeError):
     """Another node has a conflicting layout with the same version number."""
 

@@ -97,7 +97,7 @@ class Replica:
         self.resync_counts = ResyncCounts()
         self.space: StorageSpace | None = None
         """The node's storage limit. It is set once the block store is open."""
-        self._store = store
+        self.store = store
         self._listeners: list[Listener] = []
         self.item_written: Callable[[bytes], None] = _ignored
         """Callback that receives the key of each K2V item after its change is durable."""
@@ -137,7 +137,7 @@ class Replica:
         StorageFailed or DiskNotResponding the outcome is unknown; after any other error nothing has
         changed.
         """
-        await self._store.room()
+        await self.store.room()
         if guard is not None:
             try:
                 guard()
@@ -146,7 +146,7 @@ class Replica:
                 raise
             if not changes:
                 await self.barrier()
-        is_low = self._store.admission.is_low
+        is_low = self.store.admission.is_low
         rows = plan_changes(
             changes, self.latest, now_ms, single_node=single_node, decided=decided, is_low=is_low
         )
@@ -183,7 +183,7 @@ class Replica:
         with suppress(NodeError):  # The write meets the error again if it needs the row.
             for key in sorted(row.key for row in rows if row.key[TABLE_AT] == Table.BLOCK_REF):
                 await time_slice.wait()
-                await read_off_loop(self._store.get, key)
+                await read_off_loop(self.store.get, key)
 
     def _drop(self, tombstones: Sequence[bytes], now_ms: int) -> list[asyncio.Future[None]]:
         """Drop tombstones before they are flushed, or else leave them to their worker."""
@@ -207,19 +207,19 @@ class Replica:
         Replicas cannot tell its change from one by the owner, and let both use the owner's reserve.
         """
         try:
-            self._store.admit(size, Reserve.ALLOWANCE if size else _DELETION)
+            self.store.admit(size, Reserve.ALLOWANCE if size else _DELETION)
         except DiskFull as error:
             raise self._disk_error() from error
 
     @property
     def is_low(self) -> bool:
         """Whether little room is left for rows, on the disk or under the storage limit."""
-        return self._store.admission.is_low or (self.space is not None and self.space.is_near_limit)
+        return self.store.admission.is_low or (self.space is not None and self.space.is_near_limit)
 
     @property
     def is_nearly_full(self) -> bool:
         """Whether the disk has little room left for rows, or the storage limit is reached."""
-        return self._store.admission.is_low or (self.space is not None and self.space.is_at_limit)
+        return self.store.admission.is_low or (self.space is not None and self.space.is_at_limit)
 
     def _disk_error(self) -> DiskFull:
         cause = NO_ROOM_FOR_METADATA
@@ -232,7 +232,7 @@ class Replica:
         # caller is cancelled in the meantime.
         then = partial(self._notify, rows, self.resync_counts.changes(rows, self.latest.get))
         try:
-            return self._store.commit(rows, reserve=reserve, then=then)
+            return self.store.commit(rows, reserve=reserve, then=then)
         except DiskFull:
             # Most writers cannot know what their rows do on this replica.
             if is_control(change.key for change in changes):
@@ -245,7 +245,7 @@ class Replica:
                 reserve = Reserve.ALLOWANCE
             else:
                 raise
-        return self._store.commit(rows, reserve=reserve, then=then)
+        return self.store.commit(rows, reserve=reserve, then=then)
 
     async def barrier(self) -> None:
         """Wait until everything that `latest` shows now is durable.
@@ -253,8 +253,8 @@ class Replica:
         This is for callers that base a response on `latest` without writing anything themselves.
         Raises the same errors as `apply`.
         """
-        if self._store.busy:
-            await self._store.commit((), reserve=_DELETION)
+        if self.store.busy:
+            await self.store.commit((), reserve=_DELETION)
 
     def _notify(
         self, rows: Sequence[tuple[bytes, bytes | None]], queued: Sequence[CountChange]

@@ -9,7 +9,7 @@ clock is wrong.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -147,6 +147,9 @@ class Observations:
     key_file_error: str | None = None
     blocking_nodes: tuple[str, ...] = ()
     """Nodes that are down and block a layout change."""
+    outdated_nodes: Mapping[str, str] = field(default_factory=dict)
+    """The names of the running nodes that were removed without their handover, by id."""
+    is_banned: bool = False
     layout_version: int = 0
     down_after_seconds: float = AWAY_SECONDS
     """How long a node may be unreachable before it is reported."""
@@ -186,7 +189,8 @@ class Observations:
 
     @property
     def is_reporter(self) -> bool:
-        return self.me == min((seen.id for seen in self.nodes if seen.is_up), default=self.me)
+        up = {seen.id for seen in self.nodes if seen.is_up} - self.outdated_nodes.keys()
+        return self.me == min(up, default=self.me)
 
 
 def conditions(
@@ -197,6 +201,8 @@ def conditions(
     `open_keys` are the keys of the conditions that are already active; these clear with hysteresis.
     `to_show` includes the conditions that only the reporter records.
     """
+    if observed.me in observed.outdated_nodes:  # What it knows of the cluster is no longer true.
+        return [observed.own(NODE_OUTDATED)]
     own = {each.key: each for each in _local_conditions(observed, open_keys)}
     for each in _loss_conditions(observed):
         live = own[each.key].detail if each.key in own else {}
@@ -205,7 +211,9 @@ def conditions(
     for kind, find in FINDERS.items() if observed.context is not None else ():
         details = find(observed.context, observed.own(kind).key in open_keys)
         found += (observed.own(kind, **detail) for detail in details)
-    if to_show or observed.is_reporter:
+    if observed.is_banned:
+        found.append(observed.own(NODE_BANNED))
+    elif to_show or observed.is_reporter:
         found += _peer_conditions(observed, open_keys)
     return found
 
@@ -271,6 +279,10 @@ LAYOUT_STUCK: Final = ConditionKind(
     lambda off, situation: for_offline_node(off.node, situation, is_blocking=True),
     is_outage=True,
 )
+_RESCUE: Final = (RemedyAction("rescue_files"), RemedyAction("start_empty"))
+NODE_OUTDATED: Final = ConditionKind("node_outdated", lambda *_: _RESCUE)
+"""Such a node can't write events, so the reporter records it."""
+NODE_BANNED: Final = ConditionKind("node_banned", lambda *_: (RemedyAction("admit"), *_RESCUE))
 CLOCK_WRONG: Final = ConditionKind(
     "clock_wrong", _clock_remedy, topic=lambda detail: detail.get(WENT_BACK) and "clock_went_back"
 )
@@ -295,6 +307,8 @@ def _peer_conditions(
             if abs(seen.clock_ahead_seconds) <= SKEW_SECONDS:
                 detail[WENT_BACK] = True
             yield HealthCondition(CLOCK_WRONG, seen.id, detail | {REFUSES_WRITES: True})
+    for node, name in observed.outdated_nodes.items():
+        yield HealthCondition(NODE_OUTDATED, node, {"name": name or node[:16]})
     for node in observed.blocking_nodes:
         detail = {"name": observed.name_of(node), "version": observed.layout_version}
         yield HealthCondition(LAYOUT_STUCK, node, detail)

@@ -19,6 +19,7 @@ from garage_lite.core.health.conditions import (
     IS_BACK,
     IS_RETIRED,
     NODE_OFF,
+    NODE_OUTDATED,
     Observations,
 )
 from garage_lite.core.health.disks import Cause, DiskState
@@ -185,7 +186,8 @@ def new_events(
             ends = [each.at_ms + 1 for each in events if each.about.key == condition.key]
             found.append(HealthEvent(max([now_ms, *ends]), Transition.BEGUN, about))
     for key, event in opened.items():
-        is_mine = seen.is_reporter if event.about.kind.is_outage else event.about.node == seen.me
+        is_reporters = event.about.kind.is_outage or event.about.kind is NODE_OUTDATED
+        is_mine = seen.is_reporter if is_reporters else event.about.node == seen.me
         if is_mine and key not in present:
             about = _as_ended(event.about, seen)
             found.append(HealthEvent(max(now_ms, event.at_ms + 1), Transition.ENDED, about))

@@ -7,6 +7,7 @@ no I/O and must not know connections or which nodes are up.
     flow         minimum-cost maximum flow, used by assign
     history      active and retired versions, as a CRDT
     trackers     each node's progress through a layout change
+    handover     which nodes must hand rows over before a version retires
     election     Paxos state for choosing each version
     lookup       replicas and quorum sizes for reads and writes
     zones        recognizes different spellings of one zone name

@@ -7,7 +7,8 @@ layout change has four steps:
     apply       version n+1 becomes active alongside n
     ack         all writes in flight include n+1, so no write goes only to the replicas of n
     sync        a write quorum of each partition in n has pushed its rows; reads move to n+1
-    sync_ack    all nodes of the newest version read from n+1; n is retired
+    sync_ack    all nodes of the newest version read from n+1, and every node that loses a
+                partition has pushed its rows or is skipped (see handover.py); n is retired
 
 The history is a CRDT. Versions merge by union above the higher floor, trackers merge by maximum,
 and the staged changes have their own merge rule.
@@ -25,6 +26,7 @@ know time, tables or connections.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -34,6 +36,7 @@ from garage_lite.core.codec import decode, encode
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.handover import handovers
 from garage_lite.core.layout.roles import NodeRole, Parameters, Staging
 from garage_lite.core.layout.trackers import Tracker, Trackers
 from garage_lite.core.layout.version import LayoutVersion
@@ -130,6 +133,27 @@ class LayoutHistory:
         replicas = {node for nodes in self._replica_sets_before(number) for node in nodes}
         return sorted(node for node in replicas if self._is_behind(Tracker.SYNC, node, number))
 
+    def awaited_handovers(self) -> list[tuple[NodeId, int]]:
+        """Return the `handovers` that keep a version active which is no longer read."""
+        read = self.read_version()
+        due = handovers(version for version in self.active if version.number <= read)
+        return [(node, to) for node, to in due if self._is_behind(Tracker.SYNC, node, to)]
+
+    def misses_handover(self, node: NodeId, handed_over: int, new: LayoutHistory) -> bool:
+        """Return whether `new` has retired a version without the handover of `node`, which has
+        this history and has pushed its rows to version `handed_over`.
+
+        No version retires without the sync_ack of a node that keeps a role. That proves its
+        handover, even if it has gone back to older metadata since.
+        """
+        if new.floor == self.floor:
+            return False
+        later = (one for one in (*new.retired, *new.active) if one.number > self.current.number)
+        versions = [*self.active, *later]
+        removed = max((one.number for one in versions if node not in one.roles), default=0)
+        last = min(removed, new.floor)
+        return any(one == node and handed_over < to <= last for one, to in handovers(versions))
+
     def given_up(self) -> frozenset[NodeId]:
         """Return the removed nodes whose data the operator has given up, until reads have moved.
 
@@ -158,7 +182,7 @@ class LayoutHistory:
         """Return those of the nodes that are `down` without which the layout change cannot end.
 
         `giving_up` are the nodes whose data the operator has already agreed to give up. `awaited`
-        are those without which a running node can't recover.
+        are those without which a running node can't recover, or that alone may have a write.
         """
         if len(self.active) == 1 or not down:
             return {}
@@ -239,10 +263,16 @@ class LayoutHistory:
             )
 
     def skipping_dead(
-        self, number: int, alive: Collection[NodeId], allow_missing_data: bool
+        self,
+        number: int,
+        alive: Collection[NodeId],
+        allow_missing_data: bool,
+        mode: Consistency = Consistency.CONSISTENT,
     ) -> LayoutHistory:
         """Return the history as if the nodes that are not `alive` had acknowledged version
-        `number`. The trackers of the other nodes never change.
+        `number`. The trackers of the other nodes never change. A removed node's handover is no
+        longer awaited for the versions to which reads have moved, unless `mode` lets it alone have
+        an acknowledged write.
 
         With `allow_missing_data`, a dead node also counts as synced, which abandons data that only
         dead nodes store. That happens only once all living replicas of its partitions have synced.
@@ -259,6 +289,8 @@ class LayoutHistory:
         for node in self.nodes():
             if node not in alive:
                 trackers = trackers.raised(Tracker.ACK, node, number)
+                if node not in self.current.roles and mode is not Consistency.DANGEROUS:
+                    trackers = trackers.raised(Tracker.SYNC, node, min(number, self.read_version()))
                 if allow_missing_data and node not in deferred:
                     trackers = trackers.raised(Tracker.SYNC, node, number)
                 if allow_missing_data and node not in self.current.roles:
@@ -289,11 +321,14 @@ class LayoutHistory:
         mine = {version.number: version for version in self.active}
         return tuple(v.number for v in other.active if mine.get(v.number, v) != v)
 
-    def advanced(self, node: NodeId, oldest_write: int | None) -> LayoutHistory:
+    def advanced(
+        self, node: NodeId, oldest_write: int | None, handed_over: float = math.inf
+    ) -> LayoutHistory:
         """Raise the trackers of `node` as far as possible and retire the versions that no node
         reads.
 
         `oldest_write` is the oldest version under which one of the node's in-flight writes began.
+        `handed_over` is from its `HandoverRecord`, since its sync tracker may have been forced.
         """
         history = self.pruned()
         reached = history.current.number
@@ -301,7 +336,10 @@ class LayoutHistory:
         trackers = history.trackers.raised(Tracker.ACK, node, ack)
         trackers = trackers.raised(Tracker.SYNC, node, history.floor)
         history = replace(history, trackers=trackers)
-        trackers = trackers.raised(Tracker.SYNC_ACK, node, history.read_version())
+        awaited = [to for _, to in history.awaited_handovers()]
+        awaited += (to for one, to in handovers(history.active) if one == node and to > handed_over)
+        done = min([history.read_version(), *(to - 1 for to in awaited)])
+        trackers = trackers.raised(Tracker.SYNC_ACK, node, done)
         return replace(history, trackers=trackers).pruned()
 
     def synced(self, node: NodeId, number: int) -> LayoutHistory:

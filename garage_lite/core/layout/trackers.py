@@ -5,7 +5,7 @@ own trackers, unless an operator skips a node that is down. Copies merge by maxi
 
     ack        none of the node's in-flight writes began under an older version
     sync       the node has pushed its rows of older versions to their new replicas
-    sync_ack   the node reads from this version or a newer one
+    sync_ack   the node reads from this version or a newer one, and awaits no handover to it
 
 No layout change waits for the sync_ack of a node without a role. The operator raises it to tell all
 nodes that this node's data is given up.

@@ -5,8 +5,7 @@ recorded that. Such a replica may have deleted rows. But a node that was itself 
 same about all its peers, so a report counts only if most replicas of a shard agree.
 
 A replica that is down can't be asked. It agrees if the reporting peer was in contact with it long
-after this node, because those two were then the majority. A removed node uses the same evidence to
-tell that it has nothing to hand over.
+after this node, because those two were then the majority.
 """
 
 from __future__ import annotations

@@ -52,6 +52,7 @@ class Feature(Enum):
     FORWARDING = 4, "Forwarding blocks between replicas"
     SHARED_PUTS = 4, "Sending several small objects in one message"
     LARGE_IMPORTS = 4, "Importing such a long key or such large headers"
+    HANDOVER_RECORD = 5, "Giving a role to a node that was removed"
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level

@@ -20,7 +20,6 @@ from garage_lite.core.errors import DiskNotResponding, StorageFailed
 from garage_lite.core.health.backups import BackupRecord
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.net.mesh.mesh import Mesh
-from garage_lite.core.quorum import Consistency
 from garage_lite.core.workers.block.drain import DrainWatch
 from garage_lite.core.workers.block.layout_change import BlockMoveWorker
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
@@ -184,8 +183,7 @@ class Workers:
         in_doubt = losses.is_any_in_doubt
         store, tables, layout = self.store, self.store.tables, self._layout
         self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
-        self.sync = AntiEntropyWorker(sync, consistent=layout.mode is Consistency.CONSISTENT)
-        self.sync.peer_has_lost_rows = losses.peer_has_lost_rows
+        self.sync = AntiEntropyWorker(sync)
         self.runner.add(self.sync)
         store.files.space.on_limit_refusal = self.sync.note_refused_write
         cascades = CascadeWorker(
@@ -275,6 +273,7 @@ class Workers:
             if self._layout.lookup.ready:
                 self.runner.start()
 
+        self.runner.is_halted = lambda: self._layout.handover.is_outdated
         self.look_up_lost_blocks(has_news=True)
         self.emptying_statuses()  # resumes the jobs
         self._layout.on_change(with_a_layout)

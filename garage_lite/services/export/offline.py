@@ -243,7 +243,8 @@ class OfflineSource(StoredSource[tuple[BlockHash, Location | None]]):
             self.bucket.warnings.append(_CLUSTER_WARNING)
             lookup = Lookup(history, Consistency.CONSISTENT)
             partition = rowkeys.partition_of_row(self._prefix)
-            if owner and lookup.ready and not lookup.holds(NodeId(owner), partition):
+            is_elsewhere = owner and lookup.ready and not lookup.holds(NodeId(owner), partition)
+            if is_elsewhere and not any(_with_prefix(self._rows, self._prefix)):
                 self.bucket.damage.append(
                     "The layout assigns this bucket's list of objects to other nodes. Export it"
                     " from one of those."

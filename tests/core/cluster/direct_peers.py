@@ -58,6 +58,9 @@ class DirectPeers:
         reply = result if isinstance(result, RpcReply) else RpcReply(result)
         return RpcReply(_copied(reply.payload), reply.stream)
 
+    def on_connected(self, listener):
+        """These nodes have no links that could be established."""
+
     def connected(self) -> Collection[NodeId]:
         if self._node in self._all.cut:
             return set()

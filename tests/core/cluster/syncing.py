@@ -77,8 +77,7 @@ class Syncing(Replicas):
             lambda node: self.level,
         )
         self.sync[member.number] = sync
-        consistent = member.layout.mode is Consistency.CONSISTENT
-        self.workers[member.number] = AntiEntropyWorker(sync, consistent=consistent)
+        self.workers[member.number] = AntiEntropyWorker(sync)
         self.sweepers[member.number] = TombstoneGcWorker(sync)
         exchange = LayoutGossip(member.layout, member.cluster)
         self.exchanges[member.number] = exchange

@@ -105,25 +105,6 @@ def test_a_node_that_comes_back_in_time_is_not_given_up():
     play(drive)
 
 
-def test_nodes_that_were_given_up_hand_over_their_objects_when_they_come_back():
-    async def drive(run):
-        await run.cluster.nodes[0].stop()
-        value = of_size(run, 3)
-        assert (await run.client("old", 1).put("key", value)).outcome is Outcome.OK
-        for number in (1, 2):
-            await run.cluster.nodes[number].stop()
-        await run.cluster.nodes[0].start()
-        await change(run, NEW)
-        await skip(run, 3, allow=True)
-        await settled(run)
-        assert (await run.client("new", 3).get("key")).found is None
-        await run.cluster.nodes[1].start()
-        await asyncio.sleep(120)
-        assert (await run.client("new", 3).get("key")).found == value
-
-    play(drive)
-
-
 def test_a_replaced_node_that_comes_back_revives_no_deleted_object():
     async def drive(run):
         client = run.client("client", 0)

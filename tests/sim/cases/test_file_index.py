@@ -12,6 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from garage_lite.core.block.markers import DataDirectory
+from garage_lite.core.cluster.layout.shard_rows import drop_rows
 from garage_lite.core.cluster.table.index_queries import QUERY
 from garage_lite.core.cluster.table.paxos_acceptor import LEARN
 from garage_lite.core.disk import file_index as building
@@ -37,7 +38,6 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.runtime.runner import WorkerState
-from garage_lite.core.workers.table.anti_entropy import drop_rows
 from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.workers.expiration import Memory

@@ -5,5 +5,6 @@ is computed in core/layout.
     election      Paxos election of each new layout version
     gossip        spreads the layout history to peers
     ownership     which nodes store which shards, for anti-entropy and recovery
+    shard_rows    finds and drops this node's rows by shard
     feature_gate  whether every node of the layout supports a feature
 """

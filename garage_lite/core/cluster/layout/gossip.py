@@ -18,12 +18,13 @@ from typing import Final
 from blake3 import blake3
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, LayoutFork
+from garage_lite.core.errors import GarageLiteError, InvalidArgument, LayoutFork, NodeOutdated
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger(__name__)
@@ -48,6 +49,7 @@ class LayoutGossip:
         cluster.endpoints.serve(ENDPOINT, self._on_exchange)
         layout.on_change(self._changed.set)
         layout.on_release(self._changed.set)
+        cluster.peers.on_connected(self._on_connected)
 
     def start(self) -> None:
         self._task = asyncio.create_task(self._run())
@@ -55,8 +57,8 @@ class LayoutGossip:
     async def stop(self) -> None:
         await cancel_and_wait(self._task)
 
-    def wake(self) -> None:
-        """Start a round soon, as after a change. Call this when a new peer connects."""
+    def _on_connected(self, node: NodeId, level: int) -> None:
+        self._layout.compared_peers.discard(node)
         self._changed.set()
 
     async def exchange_with(self, node: NodeId) -> None:
@@ -64,17 +66,26 @@ class LayoutGossip:
 
         Raises RPC errors and StorageFailed.
         """
-        mine = self._encoded()
-        reply = await self._call(node, [_digest(mine), None])
-        if reply is None:
-            self._layout.forked_peers.pop(node, None)
-            return
-        # The peer is still sent this history, and rejects it too.
-        with contextlib.suppress(LayoutFork):
-            await self._merge_from(node, reply)
-        merged = self._encoded()
-        if merged != reply:
-            await self._call(node, [_digest(merged), merged])
+        self._layout.refuse_if_outdated()
+        try:
+            if (reply := await self._call(node, [_digest(self._encoded()), None])) is not None:
+                # The peer is still sent this history, and rejects it too.
+                with contextlib.suppress(LayoutFork):
+                    await self._merge_from(node, reply)
+                merged = self._encoded()
+                await self._call(node, [_digest(merged), None if merged == reply else merged])
+        except PeerFailed as error:
+            if error.code == NodeOutdated.__name__:
+                self._layout.outdated_peers.add(node)
+                self._layout.forked_peers.pop(node, None)
+                self._layout.compared_peers.discard(node)
+            raise
+        self._agree_with(node)
+
+    def _agree_with(self, node: NodeId) -> None:
+        self._layout.forked_peers.pop(node, None)
+        self._layout.outdated_peers.discard(node)
+        self._layout.compared_peers.add(node)
 
     def _encoded(self) -> bytes:
         """Return the encoded history. It is cached, because every exchange needs it."""
@@ -92,15 +103,17 @@ class LayoutGossip:
         return response.payload
 
     async def _on_exchange(self, request: RpcRequest) -> bytes | None:
+        self._layout.refuse_if_outdated()
         match request.payload:
             case [bytes() as digest, None, *_]:
                 mine = self._encoded()
                 if _digest(mine) != digest:
                     return mine
-                self._layout.forked_peers.pop(request.peer, None)
+                self._agree_with(request.peer)
                 return None
             case [bytes(), bytes() as theirs, *_]:
                 await self._merge_from(request.peer, theirs)
+                self._agree_with(request.peer)  # It has merged this node's history first.
                 return None
         raise InvalidArgument("expected a digest and a layout")
 
@@ -121,7 +134,7 @@ class LayoutGossip:
             raise
 
     async def _run(self) -> None:
-        while True:
+        while not self._layout.handover.is_outdated:
             self._changed.clear()
             await self._round()
             with contextlib.suppress(TimeoutError):
@@ -138,6 +151,8 @@ class LayoutGossip:
         peers = sorted(self._cluster.peers.connected())
         for gone in self._layout.forked_peers.keys() - set(peers):
             del self._layout.forked_peers[gone]
+        self._layout.outdated_peers.intersection_update(peers)
+        self._layout.compared_peers.intersection_update(peers)
         await asyncio.gather(*(self._try_exchange(node) for node in peers))
 
     async def _try_exchange(self, node: NodeId) -> None:

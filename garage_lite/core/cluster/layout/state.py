@@ -13,13 +13,28 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
+from garage_lite.core.cluster.layout.ownership import is_replica, shards_of
+from garage_lite.core.cluster.layout.shard_rows import (
+    ASSIGNED_SHARDS,
+    any_rows,
+    drop_rows,
+    has_data,
+)
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import ConfigError, InvalidArgument, LayoutFork, StaleLayout
+from garage_lite.core.errors import (
+    ConfigError,
+    DamagedRow,
+    InvalidArgument,
+    LayoutFork,
+    NodeOutdated,
+    StaleLayout,
+)
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
+from garage_lite.core.layout.handover import HandoverRecord, handovers
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.layout.roles import NodeRole, Parameters
@@ -28,14 +43,23 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Clock
-from garage_lite.core.quorum import Consistency
+from garage_lite.core.quorum import Consistency, quorums
+from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.schema import Update
+from garage_lite.core.tasks import TimeSlice
+from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
 
 ROW: Final = local_row(Table.NODE, b"cluster layout")
+_HANDOVER_ROW: Final = local_row(Table.NODE, b"cluster layout handover")
 SINGLE_NODE_ZONE: Final = "dc1"
 SINGLE_NODE_TAG: Final = "default"
+_OUTDATED: Final = coded(
+    "layout.outdated",
+    "This node was removed from the cluster before it had handed over its data, and serves no"
+    " requests. Use another node. `garage-lite troubles` says how to rescue its files.",
+)
 
 T = TypeVar("T")
 
@@ -97,6 +121,14 @@ class ClusterLayout:
         self.forked_peers: dict[NodeId, str] = {}
         """Peers that have a different layout under an active version number, each with an error
         message. Their quorums are not valid here."""
+        self.outdated_peers: set[NodeId] = set()
+        """The connected peers that say that they are outdated (see core/layout/handover.py)."""
+        self.compared_peers: set[NodeId] = set()
+        """The peers with which the history has been merged both ways since they connected."""
+        self.records_handovers: Callable[[NodeId], bool] = lambda node: True
+        """Returns whether a node's release finds out that the node is outdated."""
+        self._newest_accepted = 0
+        """The highest layout version of a message that was accepted."""
         self._listeners: list[Callable[[], None]] = []
         self._on_release: Callable[[], None] = lambda: None
         row = replica.durable.get(ROW)
@@ -104,6 +136,9 @@ class ClusterLayout:
         if stored.current.number == 0:
             stored = replace(stored, active=LayoutHistory.fresh(configured).active)
         self._publish(stored)
+        self.handover = self._load_handover() if row else HandoverRecord()
+        if self.handover.is_outdated:
+            log.warning("%s", _OUTDATED)
         self._warn_of_other_factors()
 
     history: LayoutHistory
@@ -124,13 +159,24 @@ class ClusterLayout:
         """
         self._on_release = listener
 
-    def refuse_stale(self, peer: NodeId, version: int) -> None:
-        """Raise StaleLayout if a message's version is obsolete, or LayoutFork if its sender is
-        forked."""
+    def refuse_stale(self, peer: NodeId, version: int, *, allow_fork: bool = False) -> None:
+        """Raise StaleLayout if a message's version is obsolete, LayoutFork if its sender is forked,
+        or NodeOutdated."""
+        self.refuse_if_outdated()
         if version < self.lookup.ack_floor:
             raise StaleLayout(f"layout version {version} is no longer in use")
-        if peer in self.forked_peers:
+        if peer in self.forked_peers and not allow_fork:
             raise LayoutFork(self.forked_peers[peer])
+        # After an absence, either side may not know yet that it has stopped being a replica.
+        is_doubtful = peer in self._former_replicas or version > self.history.current.number
+        if is_doubtful and self.ready and peer != self.node and peer not in self.compared_peers:
+            raise StaleLayout("the layouts have not been compared yet")
+        if version > self._newest_accepted:
+            self._newest_accepted = version
+
+    def refuse_if_outdated(self) -> None:
+        if self.handover.is_outdated:
+            raise NodeOutdated(_OUTDATED)
 
     def owns_block(self, block: BlockHash) -> bool:
         """Return whether an active version assigns the block to this node, or there is no layout
@@ -174,7 +220,7 @@ class ClusterLayout:
     @property
     def may_advance(self) -> bool:
         """Whether `advance` would acknowledge anything new."""
-        return self._advanced(self.history) != self.history
+        return self._advanced(self.history, self.handover) != self.history
 
     async def advance(self) -> None:
         """Advance this node's trackers as far as possible."""
@@ -182,7 +228,29 @@ class ClusterLayout:
 
     async def synced(self, number: int) -> None:
         """Record that this node pushed all its rows in a round that began at ack floor `number`."""
-        await self._edit(lambda history, now_us: history.synced(self.node, number))
+        await self._edit(lambda history, now_us: history.synced(self.node, number), number)
+
+    async def drop_handed_over(self) -> None:
+        """Drop the rows of the shards that this node stores in no active version.
+
+        It has handed them over, or it would not have adopted this history.
+        """
+        self.refuse_if_outdated()
+        await self._drop(s for s in ASSIGNED_SHARDS if not is_replica(self.lookup, self.node, s))
+
+    async def _drop(self, shards: Iterable[Shard]) -> None:
+        """Drop the rows of each shard as soon as `shards` yields it."""
+        time_slice = TimeSlice()
+        for shard in shards if self.ready else ():
+            if self._newest_accepted > self.history.current.number:
+                return  # The rows may have been written under a version that is not known yet.
+            if any_rows(self._replica.store, shard):
+                await drop_rows(self._replica.store, shard)
+                log.info(
+                    "Dropped the rows of partition %d: it is now stored on other nodes.",
+                    shard.partition,
+                )
+            await time_slice.wait()
 
     async def stage(
         self, changes: Mapping[NodeId, NodeRole | None], redundancy: ZoneRedundancy | None = None
@@ -215,15 +283,15 @@ class ClusterLayout:
         """Apply the staged changes as version `number`, which must be the next version.
 
         Raises InvalidArgument if the number is wrong, if other changes won that number, or if a
-        forked peer would get a role. Raises NotAllowedHere if no assignment exists, and Unavailable
+        node can't take its role. Raises NotAllowedHere if no assignment exists, and Unavailable
         if too few voters are reachable.
         """
+        self.refuse_if_outdated()
         known, now_us = self.history, self._clock.now_us()
         before, staged = known.current, known.staging
         applied, _ = await _in_thread(lambda: self._applied(known, number, now_us))
         planned = applied.current
-        for node in planned.roles.keys() & self.forked_peers.keys():
-            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
+        self._check_roles(planned)
         chosen = (
             planned
             if self._elect is None
@@ -247,6 +315,27 @@ class ClusterLayout:
             )
         return statistics(planned, before)
 
+    def _check_roles(self, planned: LayoutVersion) -> None:
+        """Raise InvalidArgument if a node's role would stop writes, or bring old rows back."""
+        for node in planned.roles.keys() & self.forked_peers.keys():
+            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
+        outdated = sorted(self.outdated_peers.intersection(planned.storage_nodes))
+        copies = min(planned.copies, planned.data_copies)
+        if len(outdated) > copies - quorums(copies, Consistency.CONSISTENT).write:
+            text = (
+                "Node {node} still has the data from before its removal, and can't store anything."
+                " Start it empty first, as `garage-lite troubles` says."
+            )
+            raise InvalidArgument(coded("layout.outdated_node", text, node=outdated[0].hex()[:16]))
+        former = {node for version in self.history.retired for node in version.storage_nodes}
+        for node in sorted(former.intersection(planned.roles) - set(self.history.nodes())):
+            if not self.records_handovers(node):
+                text = (
+                    "Node {node} was removed earlier, and its version could bring deleted files"
+                    " back. Update it and let it connect before you give it a role."
+                )
+                raise InvalidArgument(coded("layout.older_node", text, node=node.hex()[:16]))
+
     async def revert(self) -> None:
         """Discard the staged changes."""
         await self._edit(lambda history, now_us: history.reverted(now_us))
@@ -263,7 +352,7 @@ class ClusterLayout:
 
         def edit(history: LayoutHistory, now_us: int) -> LayoutHistory:
             nonlocal skipped
-            forced = history.skipping_dead(number, alive, allow_missing_data)
+            forced = history.skipping_dead(number, alive, allow_missing_data, self.mode)
             skipped = Skipped(
                 _advanced_nodes(history, forced, Tracker.ACK),
                 _advanced_nodes(history, forced, Tracker.SYNC),
@@ -277,16 +366,17 @@ class ClusterLayout:
         """Merge another node's history.
 
         Raises LayoutFork, and merges nothing, if it has a different layout under a version number
-        that is active here.
+        that is active here. Raises NodeOutdated if it has gone on without this node's handover.
         """
         forks = self.history.forks(other)
         if forks:
-            raise LayoutFork(
-                f"Two different cluster layouts were applied as version {forks[-1]}, and each "
-                "group of nodes rejects the other's. Back up any data that only one group holds. "
-                "Then, in the group that you want to keep, apply a new version with only that "
-                "group's nodes. The other nodes will adopt it."
+            text = (
+                "Two different cluster layouts were applied as version {n}, and each group of nodes"
+                " rejects the other's. Back up any data that only one group holds. Then, in the"
+                " group that you want to keep, apply a new version with only that group's nodes."
+                " The other nodes then stop serving their data."
             )
+            raise LayoutFork(coded("layout.fork", text, n=forks[-1]))
         await self._edit(lambda history, now_us: history.merge(other))
 
     async def use_single_node(self, capacity: int) -> None:
@@ -317,21 +407,54 @@ class ClusterLayout:
         await self._edit(edit)
         log.info("Created a single-node layout: zone dc1, capacity %d bytes.", capacity)
 
-    async def _edit(self, edit: Edit) -> None:
+    async def _edit(self, edit: Edit, handed_over: int = 0) -> None:
         async with self._editing:
-            now_us = self._clock.now_us()
-            changed = self._advanced(edit(self.history, now_us))
-            if changed == self.history:
+            self.refuse_if_outdated()
+            known, now_us = self.history, self._clock.now_us()
+            record = HandoverRecord(max(handed_over, self.handover.version))
+            changed = self._advanced(edit(known, now_us), record)
+            if (changed, record) == (known, self.handover):
                 return
-            await self._replica.apply([Update(ROW, changed.encode())], now_us // 1000, None, True)
+            is_missed = known.misses_handover(self.node, record.version, changed)
+            if is_missed and has_data(self._replica.store):
+                self.handover = record._replace(is_outdated=True)  # even if the write fails
+                self.forked_peers.clear()
+                log.warning("%s", _OUTDATED)
+                await self._store(known, self.handover)
+                raise NodeOutdated(_OUTDATED)
+            if changed.current.number > known.current.number:
+                await self._drop_regained(changed)
+            await self._store(changed, record)
+            self.handover = record
             self._publish(changed)
         for listener in self._listeners:
             listener()
 
-    def _advanced(self, history: LayoutHistory) -> LayoutHistory:
-        return history.advanced(self.node, min(self._writing, default=None))
+    async def _drop_regained(self, new: LayoutHistory) -> None:
+        """Drop what is left of the shards that this node has handed over and now gets back."""
+        known, lookup = self.history, Lookup(new, self.mode)
+        staying = tuple(one for one in known.active if one.number >= new.floor)
+        kept = Lookup(replace(known, active=staying or (known.current,)), self.mode)
+        gained = set(shards_of(lookup, self.node)).difference(shards_of(kept, self.node))
+        await self._drop(shard for shard in ASSIGNED_SHARDS if shard in gained)
+
+    async def _store(self, history: LayoutHistory, record: HandoverRecord) -> None:
+        rows = [Update(ROW, history.encode()), Update(_HANDOVER_ROW, record.encode())]
+        await self._replica.apply(rows, self._clock.now_ms(), None, True)
+
+    def _load_handover(self) -> HandoverRecord:
+        with contextlib.suppress(DamagedRow):  # Without the record, nothing counts as handed over.
+            if row := self._replica.durable.get(_HANDOVER_ROW):
+                return HandoverRecord.decode(row)
+        # Releases up to 0.4.0 keep no record, and adopt a layout before their handover.
+        return HandoverRecord(0, self.stores_nothing and has_data(self._replica.store))
+
+    def _advanced(self, history: LayoutHistory, record: HandoverRecord) -> LayoutHistory:
+        return history.advanced(self.node, min(self._writing, default=None), record.version)
 
     def _publish(self, history: LayoutHistory) -> None:
+        last_change = (*history.retired[-1:], history.active[0])
+        self._former_replicas = {node for node, _ in handovers(last_change)}
         self.history = history
         self.ready = history.current.ready
         self.lookup = Lookup(history, self.mode)

@@ -8,7 +8,6 @@ data. The workers in core/workers decide when these run.
     digests       computes and maintains this node's shard digests
     tombstone_gc  drops tombstones on all replicas in two phases
     flush         makes the replicas of one bucket exchange their rows now
-    missed_versioning  drops the outdated writes of a node that has left the layout
     recovery      tracks the shards in which this node may have lost rows
     losses        decides whether the metadata is in doubt, until the owner accepts a loss
     incarnations  detects lost data from peers' records of this node's store

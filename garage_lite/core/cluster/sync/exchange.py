@@ -104,10 +104,13 @@ class RowExchange:
                 found.recovering.add(shard)
         return found
 
-    async def sync_shard(self, peer: NodeId, shard: Shard, theirs: ShardDigest) -> None:
+    async def sync_shard(
+        self, peer: NodeId, shard: Shard, theirs: ShardDigest, *, pull: bool = True
+    ) -> None:
         """Exchange rows, so that both sides end up with every row that either had at the start.
 
-        `theirs` is the peer's digest. Raises RPC errors, DiskFull and StorageFailed.
+        `theirs` is the peer's digest. Without `pull`, only the peer gets rows. Raises RPC errors,
+        DiskFull and StorageFailed.
         """
         digest = await self._digests.of(shard)
         slots = bytes(digest.differing(theirs))
@@ -115,11 +118,11 @@ class RowExchange:
             return
         # If one side has few rows, the slots that differ hold little but the rows to exchange.
         if digest.is_small or theirs.is_small or self._level_of(peer) < Feature.RANGE_DIGESTS.level:
-            await self._sync_slots(peer, shard, slots)
+            await self._sync_slots(peer, shard, slots, pull)
         else:
-            await self._sync_ranges(peer, shard, slots)
+            await self._sync_ranges(peer, shard, slots, pull)
 
-    async def _sync_ranges(self, peer: NodeId, shard: Shard, slots: bytes) -> None:
+    async def _sync_ranges(self, peer: NodeId, shard: Shard, slots: bytes, pull: bool) -> None:
         from garage_lite.core.cluster.sync.range_search import RangeSearch
 
         ask = partial(self._call, peer, RANGES, int(shard.group), shard.partition)
@@ -127,16 +130,19 @@ class RowExchange:
         page = await search.next_page()
         while page is not None:
             _, page = await gather_or_cancel(
-                (self._reconcile(peer, shard, *page), search.next_page())
+                (self._reconcile(peer, shard, *page, pull), search.next_page())
             )
 
-    async def _sync_slots(self, peer: NodeId, shard: Shard, slots: bytes) -> None:
+    async def _sync_slots(self, peer: NodeId, shard: Shard, slots: bytes, pull: bool) -> None:
         mine, others, after = await self._page(peer, shard, slots, b"")
         while after is not None:
             _, (mine, others, after) = await gather_or_cancel(
-                (self._reconcile(peer, shard, mine, others), self._page(peer, shard, slots, after))
+                (
+                    self._reconcile(peer, shard, mine, others, pull),
+                    self._page(peer, shard, slots, after),
+                )
             )
-        await self._reconcile(peer, shard, mine, others)
+        await self._reconcile(peer, shard, mine, others, pull)
 
     async def _page(
         self, peer: NodeId, shard: Shard, slots: bytes, after: bytes, up_to: bytes | None = None
@@ -155,10 +161,16 @@ class RowExchange:
         return {k: v for k, v in mine.by_key.items() if end is None or k <= end}, others, end
 
     async def _reconcile(
-        self, peer: NodeId, shard: Shard, mine: dict[bytes, bytes], theirs: dict[bytes, bytes]
+        self,
+        peer: NodeId,
+        shard: Shard,
+        mine: dict[bytes, bytes],
+        theirs: dict[bytes, bytes],
+        pull: bool,
     ) -> None:
         difference = compare(mine, theirs)
-        await self._pull(peer, shard, difference.pull)
+        if pull:
+            await self._pull(peer, shard, difference.pull)
         joined = [key for key in difference.pull if key in mine]
         held = ((key, self._view.get(key)) for key in (*difference.push, *joined))
         await self._push(

@@ -86,7 +86,7 @@ class LossTracker:
         peer_has_lost_rows: Callable[[], bool],
     ) -> None:
         self.record = record
-        self.peer_has_lost_rows = peer_has_lost_rows
+        self._peer_has_lost_rows = peer_has_lost_rows
         self.changed = asyncio.Event()
         """Set when there is something new to report. The health monitor clears it."""
         self.kept: tuple[int, int] | None = None
@@ -149,7 +149,7 @@ class LossTracker:
 
     def is_any_in_doubt(self) -> bool:
         """Return whether a row that a quorum read does not find may have been lost."""
-        return self.is_in_doubt or self.peer_has_lost_rows()
+        return self.is_in_doubt or self._peer_has_lost_rows()
 
     # --- noticing
 

@@ -20,10 +20,12 @@ import asyncio
 from itertools import chain
 from typing import Any, Final
 
+from garage_lite.core.cluster.layout.ownership import is_replica
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.digests import RowDigests
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
-from garage_lite.core.errors import InvalidArgument, StaleLayout, Unavailable
+from garage_lite.core.errors import InvalidArgument, Unavailable
+from garage_lite.core.ids import NodeId
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import RpcRequest
@@ -68,21 +70,26 @@ class SyncService:
         endpoints.serve(RANGES, self._on_ranges)
         endpoints.serve(ROWS, self._on_rows)
 
-    def _refuse_stale(self, version: int) -> None:
+    def _refuse_stale(self, peer: NodeId, version: int) -> None:
         """Reject an obsolete layout version.
 
         Forked peers are allowed, because rows that both sides share from an older layout are still
         worth syncing.
         """
-        if version < self._layout.lookup.ack_floor:
-            raise StaleLayout(f"layout version {version} is no longer in use")
+        self._layout.refuse_stale(peer, version, allow_fork=True)
+
+    def _is_replica(self, peer: NodeId, version: int, shard: Shard) -> bool:
+        """Releases up to 0.4.0 push the rows of shards that they have lost, if given a digest."""
+        is_ahead = version > self._layout.history.current.number
+        return is_ahead or is_replica(self._layout.lookup, peer, shard)
 
     async def _on_digests(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, list() as requested, *_] if len(requested) <= SHARDS_MAX:
-                self._refuse_stale(version)
+                self._refuse_stale(request.peer, version)
                 shards = [_parse_shard(*one[:2]) for one in requested]
-                found = await self._compute(shards)
+                shared = [one for one in shards if self._is_replica(request.peer, version, one)]
+                found = await self._compute(shared)
                 return [
                     [_compared(found.get(shard), one[2]), self._recovering.is_recovering(shard)]
                     for shard, one in zip(shards, requested, strict=True)
@@ -114,7 +121,7 @@ class SyncService:
                 bytes() | None as up_to,
                 *_,
             ]:
-                self._refuse_stale(version)
+                self._refuse_stale(request.peer, version)
                 wanted = {slot for slot in slots if slot < SLOTS}
                 shard = self._visible_shard(group, partition)
                 async with self._response_permits:
@@ -127,7 +134,7 @@ class SyncService:
 
         match request.payload:
             case [int() as version, group, partition, list() as bounds, list() as questions, *_]:
-                self._refuse_stale(version)
+                self._refuse_stale(request.peer, version)
                 shard = self._visible_shard(group, partition)
                 async with self._response_permits:
                     return await answer(self._digests, shard, bounds, questions)
@@ -136,7 +143,7 @@ class SyncService:
     async def _on_rows(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, group, partition, list() as keys, *_]:
-                self._refuse_stale(version)
+                self._refuse_stale(request.peer, version)
                 rows, covered = self._rows(self._visible_shard(group, partition), keys)
                 self._counts.record_transfer(self._counts.sent, request.peer, rows)
                 return [rows, covered]

@@ -31,7 +31,7 @@ from garage_lite.core.cluster.table.usage import UsageReports
 from garage_lite.core.cluster.table.version_changes import VersionChange
 from garage_lite.core.cluster.timestamps import Timestamps
 from garage_lite.core.disk.replica import Guard, Replica
-from garage_lite.core.errors import OperationAborted
+from garage_lite.core.errors import OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId, NodeId, VersionId
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import (
@@ -39,6 +39,7 @@ from garage_lite.core.model.rowkeys import (
     Table,
     VersionTimestamp,
     object_prefix_of,
+    partition_of_row,
     table_of,
 )
 from garage_lite.core.net.rpc.peers import Cluster
@@ -171,7 +172,7 @@ class Tables(Protocol):
         its errors and those of `write`.
         """
 
-    async def fence(self, fence: Update, check: Precondition) -> None:
+    async def fence(self, fence: Update, check: Precondition, guard: Guard | None = None) -> None:
         """Keep a commit that may have reached only some replicas from taking effect.
 
         Raises the errors of `write`.
@@ -488,6 +489,14 @@ class TableCoordinator:
             return await self.timed(Table.OBJECT, self.active.read_for_listing(query, pushed_rows))
 
         return ListingReader(read, wanted, required=self.single_node)
+
+    def require_own(self, key: bytes) -> None:
+        """Raise Unavailable unless this node still has a row, and is a replica of it.
+
+        This is the guard of a write that rests on that row, and may be retried under a new layout.
+        """
+        if not self.active.stores(partition_of_row(key)) or self.latest().get(key) is None:
+            raise Unavailable("this node no longer stores the row")
 
     def is_first_replica(self, key: bytes) -> bool:
         """Return whether this node is the first reachable replica of the row.

@@ -287,8 +287,8 @@ class QuorumTables:
         shared = [change for change in changes if not is_local(change.key)]
         await tables.write(shared, checks=checks, deletes_only=deletes_only, new=False)
 
-    async def fence(self, fence: Update, check: Precondition) -> None:
-        await self._tables.write([fence], checks=[check], deletes_only=True)
+    async def fence(self, fence: Update, check: Precondition, guard: Guard | None = None) -> None:
+        await self._tables.write([fence], guard, checks=[check], deletes_only=True)
 
     def version_timestamp(self, above: int, id_: VersionId) -> VersionTimestamp:
         nodes = sorted({self._layout.node, *self._layout.lookup.nodes})

@@ -141,7 +141,7 @@ class SettingsLease:
     @property
     def valid(self) -> bool:
         """Whether the local catalog currently contains every acknowledged change."""
-        if self._cluster.has_duplicate_id():
+        if self._cluster.has_duplicate_id() or self._layout.handover.is_outdated:
             return False
         if self._layout.single_node:
             return True
@@ -174,6 +174,7 @@ class SettingsLease:
         """
         if self._cluster.has_duplicate_id():
             raise RunsTwice
+        self._layout.refuse_if_outdated()
         if self._layout.single_node:
             return
         if self._refresh_task is not None:

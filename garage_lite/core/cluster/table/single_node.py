@@ -182,7 +182,7 @@ class SingleNodeTables:
     ) -> None:
         await self._tables.rows.write_computed(compute, checks, deletes_only, single_node=True)
 
-    async def fence(self, fence: Update, check: Precondition) -> None:
+    async def fence(self, fence: Update, check: Precondition, guard: Guard | None = None) -> None:
         """None is needed, because writes are applied entirely or not at all."""
 
     async def decide_aliases(self, edit: Edit, names: Sequence[bytes]) -> None:

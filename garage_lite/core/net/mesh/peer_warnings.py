@@ -11,6 +11,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from garage_lite.core.ids import NodeId
+from garage_lite.core.net.mesh.admission import Removed
 from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.ports import Clock
 from garage_lite.core.wire.mux import PeerFailed
@@ -59,6 +60,8 @@ class PeerWarnings:
         self._refused_by: dict[NodeId, int] = {}
         """Peers that know another process under this node's id, with the expiry time of each
         entry."""
+        self.banned_by: set[NodeId] = set()
+        """The peers that have refused the last dial because of `node remove`."""
         self._repeats = RepeatFilter()
         self._refusals = RepeatFilter(REFUSED_MS)
         self.refused_links = 0
@@ -102,6 +105,7 @@ class PeerWarnings:
     def dial_failed(self, node: NodeId, error: Exception) -> None:
         """Report a failed dial. Transient failures are logged only at debug level."""
         code = getattr(error, "code", None)
+        (self.banned_by.add if code == Removed.__name__ else self.banned_by.discard)(node)
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
             self._refused_by[node] = self._clock.monotonic_ms() + 1000 * DUPLICATE_ID_SECONDS

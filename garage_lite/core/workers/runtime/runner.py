@@ -140,6 +140,8 @@ class WorkerRunner:
         self._context = contextvars.copy_context()
         self._stopping = asyncio.Event()
         self._started = False
+        self.is_halted: Callable[[], bool] = bool
+        """Pauses all workers but those that were added `at_once`."""
 
     def add(
         self, worker: Worker, *, at_once: bool = False, paused_while: Callable[[], bool] = bool
@@ -150,7 +152,7 @@ class WorkerRunner:
         no step while `paused_while()` is true, which means that the metadata can't be trusted.
         """
         entry = self._register(worker)
-        entry.is_paused = paused_while
+        entry.is_paused = lambda: paused_while() or (not at_once and self.is_halted())
         if self._started or at_once:
             self._launch(entry)
         return entry.id

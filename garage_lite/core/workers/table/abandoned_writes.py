@@ -14,6 +14,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -92,8 +93,9 @@ class AbandonedWriteWorker:
         If so many replicas reject it that no quorum is possible, the commit has won and this node
         drops its fence.
         """
+        check, guard = Precondition(rule, key), partial(self._tables.require_own, key)
         try:
-            return await _try(self._tables.active.fence(Update(key, row), Precondition(rule, key)))
+            return await _try(self._tables.active.fence(Update(key, row), check, guard))
         except CallerError:
             await self._tables.rows.drop(key)
             return False

@@ -6,7 +6,7 @@ changes, a peer reconnects or a recovery begins. Rounds repeat sooner while a la
 waits for this node's rows, this node is recovering, or its storage limit refuses writes.
 
 When every shard is on a write quorum of its newest replicas, the worker reports that to the layout.
-The rows of shards that this node no longer owns are dropped and never pushed again.
+The rows of shards that this node no longer owns are then dropped (see core/layout/handover.py).
 """
 
 from __future__ import annotations
@@ -15,58 +15,30 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from itertools import product
 from typing import Any, Final
 
 from garage_lite.core.block.resync import ARRIVAL_US
 from garage_lite.core.cluster.layout.ownership import (
     PushTracker,
-    handoff_quorum,
     is_replica,
-    nodes_of,
-    recovery_sources,
     replica_sets,
     shards_of,
 )
+from garage_lite.core.cluster.layout.shard_rows import drop_rows
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.exchange import Comparison
-from garage_lite.core.cluster.sync.missed_versioning import drop_outdated_writes
-from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.errors import DamagedRow, Unavailable
+from garage_lite.core.errors import DamagedRow, DiskFull, Unavailable
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.lookup import Lookup
-from garage_lite.core.layout.trackers import Tracker
-from garage_lite.core.model.rowkeys import Table
-from garage_lite.core.sync.digest import SHARDS, Shard
-from garage_lite.core.table.specs import GROUP_TABLES, TableGroup
+from garage_lite.core.sync.digest import Shard
+from garage_lite.core.table.specs import TableGroup
 from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger(__name__)
-
-
-def any_rows(store: MetadataStore, shard: Shard) -> bool:
-    """Return whether this node has any row of the shard. Raises StorageFailed."""
-    for table in GROUP_TABLES[shard.group]:
-        start = bytes((table, shard.partition))
-        end = ((table << 8) + shard.partition + 1).to_bytes(2, "big")
-        for keys, _ in store.scan(start, end):
-            if keys:
-                return True
-    return False
-
-
-async def drop_rows(store: MetadataStore, shard: Shard) -> None:
-    """Drop all current rows of the shard.
-
-    Writers see the drop immediately, and it is durable on return. Raises DiskFull or StorageFailed.
-    """
-    # A crash between the records must not leave a file index without its objects.
-    tables = sorted(GROUP_TABLES[shard.group], key=lambda table: table != Table.FILE_INDEX)
-    await asyncio.gather(*(store.drop_partition(table, shard.partition) for table in tables))
 
 
 ROUND_SECONDS: Final = 600.0
@@ -93,12 +65,7 @@ class AntiEntropyWorker:
 
     name = "Table sync worker"
 
-    def __init__(self, sync: AntiEntropy, *, consistent: bool) -> None:
-        """`consistent` says whether reads and writes use quorums.
-
-        If they do not, a write may exist only on this node, so rows are pushed to other nodes
-        before they are dropped.
-        """
+    def __init__(self, sync: AntiEntropy) -> None:
         self._exchange = sync.exchange
         self._digests = sync.digests
         self._store = sync.store
@@ -107,13 +74,9 @@ class AntiEntropyWorker:
         self._peers = sync.peers
         self._cluster = sync.cluster
         self._node = sync.cluster.node
-        self._tables = sync.tables
         self._registers = sync.tables.registers
         self._clock = sync.clock
         self._entropy = sync.entropy
-        self._consistent = consistent
-        self.peer_has_lost_rows: Callable[[], bool] = bool
-        """Returns whether a node of the layout has an unaccepted loss of rows."""
         self._pushes = PushTracker()
         self._queue: deque[tuple[NodeId, list[Shard]]] = deque()
         self._syncing: list[Shard] = []
@@ -130,11 +93,6 @@ class AntiEntropyWorker:
         """The layout versions and round of the last check for stray rows. None can have arrived
         while these are unchanged."""
         self._wake = asyncio.Event()
-        self._synced = -1
-        """The layout version for which this node remembers having handed over its rows. This does
-        not include versions that an operator marked as synced on its behalf."""
-        self._last_with_role = sync.layout.lookup
-        """The newest layout known here in which this node had a role, or the one at startup."""
         self._responders: dict[Shard, tuple[set[NodeId], set[NodeId]]] = {}
         """For each stale shard, the peers that responded: those with a complete copy, and the
         others."""
@@ -207,8 +165,6 @@ class AntiEntropyWorker:
 
     def _on_layout_change(self) -> None:
         lookup = self._layout.lookup
-        if self._node in lookup.nodes:
-            self._last_with_role = lookup
         known = (lookup.versions, lookup.ack_floor)
         if known != self._layout_known:
             self._layout_known = known
@@ -294,18 +250,18 @@ class AntiEntropyWorker:
             self._pushes.begin(lookup.ack_floor)
             await self._report_progress()
             return IDLE
+        await self._drop_strays()
         if not self._recovering.confirmed:
             return IDLE
         self._plan()
         if not self._queue:
             self._caught_up()
-            await self._drop_strays()
             await self._report_progress()
             return IDLE
         peer, self._syncing = self._queue.popleft()
         queued_us = self._queued_us.pop(peer, None)
         try:
-            is_merged = await self._sync(peer, self._syncing)
+            is_merged = await self._sync_or_push(peer, self._syncing)
             if is_merged and queued_us is not None and self._round_us:
                 is_last = all(other != peer for other, _ in self._queue)
                 (self.merged_us if is_last else self._queued_us)[peer] = queued_us
@@ -380,6 +336,23 @@ class AntiEntropyWorker:
     def _next_round(self) -> None:
         share = int.from_bytes(self._entropy.token(2), "big") / 0xFFFF
         self._round_us = self._now_us() + int(ROUND_SECONDS * (0.8 + 0.4 * share) * 1_000_000)
+
+    async def _sync_or_push(self, peer: NodeId, shards: list[Shard]) -> bool:
+        """Like `_sync`. A node that has no room for the peer's rows still hands over its own."""
+        number = self._layout.lookup.ack_floor
+        try:
+            return await self._sync(peer, shards)
+        except DiskFull:
+            if not self._is_needed() or self._recovering.remaining():
+                raise
+        found = await self._exchange.compare(peer, shards)
+        for shard, theirs in found.differing.items():
+            await self._exchange.sync_shard(peer, shard, theirs, pull=False)
+        for shard in (*found.same, *found.differing):
+            self._pushes.pushed(number, shard, peer)
+        self._wanted.add(peer)
+        self._unreached.add(peer)
+        return False
 
     async def _sync(self, peer: NodeId, shards: list[Shard]) -> bool:
         """Exchange the shards' rows. Return whether the peer had lost none, and showed them all."""
@@ -473,101 +446,24 @@ class AntiEntropyWorker:
         # A recovering node may lack rows, so it must not make up a quorum of synced replicas.
         if number != lookup.ack_floor or number <= history.floor or self._recovering.reason:
             return
-        reached = history.trackers.get(Tracker.SYNC, self._node, history.floor)
+        if self._queue and self._node not in history.current.roles:
+            return  # This is its last round, so the replicas beyond a quorum get the rows too.
+        reached = self._layout.handover.version if self._node in lookup.nodes else number
         if reached < number and not self._pushes.any_remaining(lookup, self._node):
             # A value accepted here may have been chosen without the new replicas knowing of it.
             await self._registers.settle_all_undecided()
             await self._layout.synced(number)
-            self._synced = number
 
     async def _drop_strays(self) -> None:
         """Drop the rows of shards that this node owns in no active layout version.
 
         This check runs after each change of the layout versions, and once per round.
         """
-        lookup = self._layout.lookup
-        checked_at = (lookup.versions, self._round_us)
-        if self._strays_checked_at == checked_at:
-            return
-        held = set(shards_of(lookup, self._node))
-        for shard in (*SHARDS[TableGroup.METADATA], *SHARDS[TableGroup.DATA]):
-            if shard in held:
-                continue
-            # the shard may have been assigned here in the meantime
-            if not self._holds(shard) and any_rows(self._store, shard):
-                if self._awaits_members(lookup, shard) or not (
-                    self._may_drop(lookup, shard) or await self._hand_off(shard)
-                ):
-                    self._wanted.update(nodes_of(lookup, shard))
-                    return
-                await drop_rows(self._store, shard)
-                log.info(
-                    "Dropped the rows of partition %d: it is now stored on other nodes.",
-                    shard.partition,
-                )
-            await asyncio.sleep(0)
-        self._digests.forget(lambda shard: not self._holds(shard))
-        self._strays_checked_at = checked_at
-
-    def _awaits_members(self, lookup: Lookup, shard: Shard) -> bool:
-        """Return whether this node was removed while it was down, and has yet to hear from a
-        replica that stayed. Their state decides whether its rows are dropped or handed over."""
-        before = self._last_with_role
-        if self._node not in set(before.nodes) - set(lookup.nodes):
-            return False
-        members = set(nodes_of(before, shard)).intersection(lookup.nodes)
-        return self._synced < lookup.versions[0] and not members <= self._peers.met
-
-    def _may_drop(self, lookup: Lookup, shard: Shard) -> bool:
-        """Return whether rows that this node no longer owns can be dropped without consulting
-        peers.
-
-        That is the case if it or the other replicas have handed them over, or if it is recovering,
-        so that no peer may accept them.
-        """
-        handed_over = self._synced >= lookup.versions[0] or self._was_replaced(lookup, shard)
-        return (self._consistent and handed_over) or self._recovering.reason is not None
-
-    def _was_replaced(self, lookup: Lookup, shard: Shard) -> bool:
-        """Return whether this node was removed while it was down, and the shard's other replicas
-        that are still members have every acknowledged write.
-
-        Tombstones are collected without a removed node, so its rows could revive deleted objects.
-        One member is enough if it was with the other replicas long after this node had left.
-        """
-        before = self._last_with_role
-        if self._node in lookup.nodes or len(before.versions) != 1 or self.peer_has_lost_rows():
-            return False
-        others, needed = recovery_sources(before, shard, self._node)
-        was_replica = is_replica(before, self._node, shard)
-        members = others.intersection(lookup.nodes)
-        represented = others & self._recovering.reports.represented_by(members)
-        return was_replica and 0 < needed <= len(members | represented)
-
-    async def _hand_off(self, shard: Shard) -> bool:
-        """Push a shard that this node no longer owns to its replicas. Return whether enough of them
-        have it."""
-        peers = replica_sets(self._layout.lookup, shard)[-1].nodes
-        have = 0
-        try:
-            if shard.group is TableGroup.METADATA:
-                await drop_outdated_writes(self._tables, shard.partition)
-        except Unavailable as error:
-            log.debug("checking the rows of partition %d: %s", shard.partition, error)
-            return False
-        for peer in sorted(set(peers) & set(self._cluster.peers.connected())):
-            try:
-                found = await self._exchange.compare(peer, [shard])
-                for theirs in found.differing.values():
-                    await self._exchange.sync_shard(peer, shard, theirs)
-            except (Unavailable, PeerFailed) as error:
-                log.debug("giving rows to node %s: %s", peer.hex()[:16], error)
-                continue
-            have += not found.unknown
-        return have >= handoff_quorum(peers)
-
-    def _holds(self, shard: Shard) -> bool:
-        return is_replica(self._layout.lookup, self._node, shard)
+        checked_at = (self._layout.lookup.versions, self._round_us)
+        if self._strays_checked_at != checked_at:
+            self._strays_checked_at = checked_at  # A failure must not keep the round from running.
+            await self._layout.drop_handed_over()
+            self._digests.forget(lambda one: not is_replica(self._layout.lookup, self._node, one))
 
     def _now_us(self) -> int:
         return self._clock.monotonic_us()

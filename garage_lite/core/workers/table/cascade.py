@@ -100,10 +100,9 @@ async def decide_fence(tables: TableCoordinator, key: bytes) -> CascadeAction:
         removed = replace(upload, state=UploadState.REMOVED).encode()
     if not fenced:
         return CascadeAction.DROP
+    checks, guard = [Precondition(rule, cause)], partial(tables.require_own, cause)
     try:
-        await tables.write(
-            [Update(cause, row)], checks=[Precondition(rule, cause)], deletes_only=True
-        )
+        await tables.write([Update(cause, row)], guard, checks=checks, deletes_only=True)
         await tables.write([Update(cause, removed)], deletes_only=True)
     except CallerError:
         await tables.rows.drop(cause)

@@ -8,6 +8,9 @@ also marks it as synced, which moves reads to the new version. That must wait un
 replicas have pushed their rows, which can take hours. The request is therefore stored on the node
 that received it, and this worker completes it. It is withdrawn for a node that comes back first.
 
+Once reads have moved, a change still waits for the handover of each removed node. This worker ends
+that wait for a node that was skipped or stays down, unless it may have the only copy of a write.
+
 A replica reports that it has synced only when none of its Paxos proposals is undecided, and it
 cannot decide them while most replicas are down. This worker decides them among the replicas that
 are left. It uses the ordinary Paxos endpoints, so those replicas need not know of the request.
@@ -33,6 +36,7 @@ from garage_lite.core.errors import InvalidArgument, NodeError
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.quorum import Consistency
 from garage_lite.core.tasks import gather_or_cancel, wait_for_event
 from garage_lite.core.wire.send_queue import URGENT
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
@@ -44,6 +48,8 @@ CALL_SECONDS: Final = 3.0
 WATCH_SECONDS: Final = 10.0
 """How long a node must stay down before it is skipped, so that a node that has just restarted can
 connect first."""
+HANDOVER_SECONDS: Final = 300.0
+"""How long a change waits for the handover of a node that is down. A restart takes less."""
 POLL_SECONDS: Final = 2.0
 SETTLE_INTERVAL_US: Final = 30_000_000
 _PARTITIONS_AT_ONCE: Final = 16
@@ -89,6 +95,7 @@ class DeadNodeWorker:
         self._down_since: dict[NodeId, float] = {}
         """For each node that is down during a layout change, the loop time of the first check that
         found it so."""
+        self._skipped: set[NodeId] = set()
         self._settle_us = 0
         self._wake = asyncio.Event()
         layout.on_change(self._wake.set)
@@ -98,7 +105,10 @@ class DeadNodeWorker:
         """Return the nodes that are down and that the layout change waits for, with the reason."""
         history = self._layout.history
         requested = self._request.nodes if self._request.number == history.current.number else ()
-        return history.obstacles(self._down(), requested, self._awaited)
+        awaited = set(self._awaited)
+        if self._layout.mode is Consistency.DANGEROUS:
+            awaited.update(history.unsynced(history.current.number))
+        return history.obstacles(self._down(), requested, awaited)
 
     async def skip(self, number: int, *, allow_missing_data: bool) -> Skipped:
         """Skip the nodes that have been down for WATCH_SECONDS, up to layout version `number`.
@@ -117,6 +127,7 @@ class DeadNodeWorker:
                 " are gone for good, remove them with `garage-lite layout remove` first."
             )
         alive = set(history.nodes()) - down
+        self._skipped |= down
         if not allow_missing_data:
             return await self._layout.skip_dead(number, alive, allow_missing_data=False)
         async with self._changing:
@@ -128,6 +139,7 @@ class DeadNodeWorker:
     async def work(self) -> StepResult:
         await self._ask_peers()
         await self._give_up()
+        await self._end_handovers()
         request, now_us = self._request, self._clock.monotonic_us()
         acknowledged = self._layout.lookup.ack_floor >= request.number
         if request.nodes and acknowledged and now_us >= self._settle_us:
@@ -195,6 +207,20 @@ class DeadNodeWorker:
 
     async def _on_links(self, request: RpcRequest) -> list[Any]:
         return [*sorted(self._cluster.peers.connected()), sorted(self._recovering.awaited())]
+
+    # --- handovers
+
+    async def _end_handovers(self) -> None:
+        history, now = self._layout.history, asyncio.get_running_loop().time()
+        self._skipped.intersection_update(self._down_since)
+        late = {node for node, at in self._down_since.items() if now - at >= HANDOVER_SECONDS}
+        gone = (late | self._skipped).union(self._layout.forked_peers)
+        gone.intersection_update(node for node, _ in history.awaited_handovers())
+        number, nodes = history.read_version(), set(history.nodes())
+        if outdated := self._layout.outdated_peers & nodes - history.current.roles.keys():
+            number, gone = history.current.number, outdated  # They acknowledge no version.
+        if gone and not history.lacks_most_nodes(self._down_since):
+            await self._layout.skip_dead(number, nodes - gone, allow_missing_data=False)
 
     # --- giving up data
 

@@ -70,7 +70,7 @@ def health(context: AdminContext) -> Health:
     up, eligible = context.up, quorum_nodes(context)
     lookup, history = context.layout.lookup, context.layout.history
     known = len(context.known)
-    if not lookup.ready:
+    if not lookup.ready or context.layout.handover.is_outdated:
         return Health("unavailable", known, len(up), 0, 0, 0, 0, 0)
     storage = history.storage_nodes()
     quorum = complete = 0
@@ -94,7 +94,14 @@ def quorum_nodes(context: AdminContext) -> set[NodeId]:
 
     A recovering node does not count, because it accepts writes but serves no reads.
     """
-    return {node for node in context.up if not _is_recovering(context, node)}
+    outdated = outdated_nodes(context).intersection(context.layout.lookup.nodes)
+    return {node for node in context.up - outdated if not _is_recovering(context, node)}
+
+
+def outdated_nodes(context: AdminContext) -> set[NodeId]:
+    """Return the running nodes that were removed without their handover."""
+    layout = context.layout
+    return {layout.node} if layout.handover.is_outdated else layout.outdated_peers & context.up
 
 
 def reported_status(context: AdminContext, node: NodeId) -> dict[str, Any]:
@@ -217,7 +224,7 @@ def _node_json(
     for version in () if role else (*history.retired, *history.active):
         if node in version.roles:
             shown["formerTags"] = list(version.roles[node].tags)
-    if empty is not None and was_retired(context, node):
+    if empty is not None and was_retired(context, node) and node not in outdated_nodes(context):
         shown["drained"] = empty
     return shown
 

@@ -32,6 +32,7 @@ from garage_lite.core.workers.block.presence import MissingBlocks, missing_block
 from garage_lite.web.admin.handlers.cluster import (
     is_catching_up,
     is_out_of_space,
+    outdated_nodes,
     quorum_nodes,
     reported_status,
 )
@@ -118,6 +119,10 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         missing_keys=tuple(key.record.id for key in keys if key.is_missing),
         key_file_error=context.storage.keyring.problem or None,
         blocking_nodes=tuple(sorted(_obstacles(context))),
+        outdated_nodes={
+            node.hex(): display_name(context, node) for node in outdated_nodes(context)
+        },
+        is_banned=context.mesh is not None and bool(context.mesh.warnings.banned_by),
         layout_version=context.layout.history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
         context=context,
@@ -199,7 +204,8 @@ def display_name(context: AdminContext, node: NodeId) -> str:
     The name is a tag that no other node has, or else the hostname, which many machines may share.
     It is "" if the node has not reported a hostname yet.
     """
-    active = context.layout.history.active
+    history = context.layout.history
+    active = (*(history.retired if node in context.layout.outdated_peers else ()), *history.active)
     roles = {each: role for version in active for each, role in version.roles.items()}
     for tag in roles[node].tags if node in roles else ():
         if ":" not in tag and sum(tag in role.tags for role in roles.values()) == 1:
@@ -240,7 +246,7 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         )
         for node, role in sorted(current.roles.items())
     )
-    spare = sorted(up - set(history.nodes()))
+    spare = sorted(up - set(history.nodes()) - outdated_nodes(context))
     obstacles = _obstacles(context)
     return Situation(
         found,
@@ -271,7 +277,7 @@ def safety(
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
     copies = min(current.copies, current.data_copies)
-    if not lookup.ready:
+    if not lookup.ready or context.layout.handover.is_outdated:
         return Safety(copies, 0, writable=False, readable=False)
     writers: list[NodeSet] = []
     readers: list[NodeSet | None] = []

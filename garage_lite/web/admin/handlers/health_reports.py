@@ -153,7 +153,8 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     """Return the current problems and notices. Without `ask_peers`, no request is sent."""
     opened, seen = _open_events(context), await observe(context)
     found = conditions(seen, opened, to_show=True)
-    members = {node.id for node in seen.nodes}
+    is_out = seen.is_banned or seen.me in seen.outdated_nodes
+    members = {seen.me} if is_out else {node.id for node in seen.nodes}
 
     async def own_report() -> LocalGetNodeHealthResponse:
         return _report(context, seen, found)
@@ -184,10 +185,11 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
         _progress(context, node, reports.get(node.hex()), present, node.hex() in silent, cut_off)
         for node in context.known
         if node.hex() in members or still_holds_blocks(context, node)
+        if node.hex() not in seen.outdated_nodes
     ]
     is_changing = len(context.layout.history.active) > 1
     pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
-    return ClusterState(problems, pending, reports, silent)
+    return ClusterState(problems, [] if is_out else pending, reports, silent)
 
 
 def _is_object(response: object) -> bool:

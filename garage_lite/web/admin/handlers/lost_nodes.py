@@ -44,7 +44,7 @@ def _offline(context: AdminContext) -> set[NodeId]:
 
 
 def _spares(context: AdminContext) -> set[NodeId]:
-    return set(context.up) - set(context.layout.history.nodes())
+    return set(context.up) - set(context.layout.history.nodes()) - context.layout.outdated_peers
 
 
 async def _assess(context: AdminContext) -> _Assessment:
@@ -135,7 +135,7 @@ async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None
         )
     await _change_roles(context, lost, replacement)
     await _stop_waiting(context, lost)
-    # A node that may have the only copy of a write stays admitted, so that it can hand it over.
+    # The dialog announces this ban. A node that may have the only copy of a block stays admitted.
     if found.verdict is Verdict.SAFE and context.mesh is not None:
         for node in sorted(lost - context.up):
             await context.mesh.admission.remove(node)

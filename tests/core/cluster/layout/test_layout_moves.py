@@ -214,7 +214,7 @@ def test_a_node_that_alone_has_a_write_gives_it_to_the_holders_before_it_drops_i
             history = w.members[1].layout.history
             await w.members[1].layout.merge(history.skipping_dead(2, alive, False))
             settled = [member.layout for member in w.members[1:]]
-            await w.until(lambda: all(len(one.history.active) == 1 for one in settled), 1, 2, 3)
+            await w.until(lambda: all(one.history.read_version() == 2 for one in settled), 1, 2, 3)
             assert not owned(w, 1)
             w.heal()
             await w.until(lambda: w.settled(2) and not owned(w, 0), seconds=2000)
@@ -276,9 +276,14 @@ def test_nodes_of_two_layouts_with_one_number_refuse_each_other(
             with pytest.raises(InvalidArgument, match="Two different cluster layouts"):
                 await layouts[0].apply(3)
             await layouts[0].revert()
+            await w.until(lambda: layouts[0].history.read_version() == 2)
+            await layouts[0].skip_dead(
+                2, layouts[0].history.current.roles, allow_missing_data=False
+            )
             await w.until(lambda: layouts[0].history.floor == 2)
             await w.lay_out(0, 1, copies=2)
             await w.until(lambda: not any(layout.forked_peers for layout in layouts))
-            await w.until(lambda: w.settled(3))
+            assert layouts[0].history.floor == 3 and layouts[2].handover.is_outdated
+            assert [member.holds(lost[0].key) is not None for member in w.members] == [0, 0, 1]
 
     run(main())

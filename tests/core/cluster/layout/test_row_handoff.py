@@ -46,8 +46,8 @@ def test_i25_rows_are_dropped_only_once_the_new_owners_hold_the_same_bytes() -> 
     run(main())
 
 
-def test_a_living_owner_hands_its_rows_over_though_the_layout_was_forced() -> None:
-    """A node that was declared dead with `allow_missing_data` returns after the layout change."""
+def test_an_owner_keeps_its_rows_if_the_layout_was_forced() -> None:
+    """A sync tracker that `allow_missing_data` has raised is no proof of a handover."""
 
     async def main() -> None:
         async with Syncing(2, copies=1, holding=1) as w:
@@ -62,13 +62,8 @@ def test_a_living_owner_hands_its_rows_over_though_the_layout_was_forced() -> No
             await w.rounds(0, seconds=60)
             w.heal()
             await asyncio.sleep(60)
-            assert [one.number for one in layout.history.active] == [2]
-            w.cut(1)
-            await w.rounds(0, seconds=60)
-            assert owned(w, 0) == before, "nobody else has them"
-
-            w.heal()
-            await w.until(lambda: not owned(w, 0), seconds=2000)
-            assert owned(w, 1) == before
+            await w.rounds(1, seconds=60)
+            assert w.members[1].layout.history.floor == 2 and layout.handover.is_outdated
+            assert owned(w, 0) == before and not owned(w, 1)
 
     run(main())

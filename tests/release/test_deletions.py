@@ -1,0 +1,112 @@
+"""Tests the return of a removed node, and the collection of tombstones, beside older releases."""
+
+import json
+
+import pytest
+from botocore.exceptions import ClientError
+
+from tests.cluster.agreement import is_layout_stable
+from tests.cluster.clients import boto_client
+from tests.cluster.processes import ProcessCluster
+from tests.release.nodes import ROOT, TreeNode
+from tests.release.released_code import released_tree, shared_tree  # noqa: F401 - a fixture
+
+CONTENT = bytes(range(256)) * 100
+COLLECTS_AT_ONCE = """
+from garage_lite.core.table import tombstones, write_batch
+write_batch.TOMBSTONE_DELAY_MS = tombstones.STAGGER_US = tombstones.MARKED_WAIT_US = 1000
+from garage_lite.core.workers.table import tombstone_gc
+tombstone_gc.POLL_SECONDS = 0.2
+"""
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = ProcessCluster([TreeNode(tmp_path / f"node{number}") for number in range(3)])
+    yield cluster
+    cluster.stop()
+
+
+def files(cluster, node):
+    client = boto_client(node, cluster.key)
+    keys = [each["Key"] for each in client.list_objects_v2(Bucket="photos").get("Contents", ())]
+    return {key: client.get_object(Bucket="photos", Key=key)["Body"].read() for key in keys}
+
+
+def troubles(node):
+    return [each["kind"] for each in node.asked("ListClusterTroubles")["troubles"]]
+
+
+def test_older_replicas_mark_and_drop_a_tombstone(cluster, released_tree):  # noqa: F811
+    first, *others = cluster.nodes
+    first.preamble = COLLECTS_AT_ONCE
+    for node in others:
+        node.tree = released_tree
+    cluster.start()
+    client = boto_client(first, cluster.key)
+    client.create_bucket(Bucket="photos")
+    client.put_object(Bucket="photos", Key="key", Body=b"old")
+    client.delete_object(Bucket="photos", Key="key")
+
+    def has_collected():
+        (workers,) = first.asked("ListWorkers?node=self", {})["success"].values()
+        (worker,) = (each for each in workers if each["name"] == "Tombstone worker")
+        return "1 since the start" in json.dumps(worker)
+
+    cluster.until(has_collected)
+    assert [files(cluster, node) for node in cluster.nodes] == [{}] * 3
+    client.put_object(Bucket="photos", Key="key", Body=CONTENT, IfNoneMatch="*")
+    cluster.settle()
+    assert [files(cluster, node) for node in cluster.nodes] == [{"key": CONTENT}] * 3
+
+
+@pytest.mark.parametrize("release", [None, "e1a6caac"])
+def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp_path_factory):
+    """Only the two nodes that are given up have the file. The steps are the recovery guide's."""
+    last, dead, removed = cluster.nodes
+    if release:
+        removed.tree = shared_tree(release, tmp_path_factory)
+    cluster.start()
+    client = boto_client(dead, cluster.key)
+    client.create_bucket(Bucket="photos")
+    cluster.settle()
+    last.stop()
+    client.put_object(Bucket="photos", Key="letter", Body=CONTENT)
+    dead.kill()
+    removed.kill()
+    last.configure(copies=1)
+    last.start()
+    last.apply_layout(2, without=[dead, removed])
+    last.cli("layout", "skip-dead-nodes", "--version", "2", "--allow-missing-data")
+    cluster.until(lambda: is_layout_stable(last))
+
+    removed.start()
+    if release:
+        cluster.until(lambda: removed.asked("GetClusterLayout")["version"] == 2)
+        removed.cli("repair", "--yes", "tables")
+        removed.stop()
+        removed.tree = ROOT
+        removed.start()
+    cluster.until(lambda: troubles(last) == troubles(removed) == ["node_outdated"])
+    with pytest.raises(AssertionError, match=r"(?s)export BUCKET.*import FOLDER.*start it empty"):
+        removed.cli("troubles")
+    with pytest.raises(ClientError, match="removed from the cluster"):
+        files(cluster, removed)
+    assert files(cluster, last) == {}
+
+    removed.stop()
+    removed.cli("export", "photos", str(tmp_path / "out"))
+    last.cli("import", str(tmp_path / "out"), "--bucket", "photos/rescued")
+    assert files(cluster, last)["rescued/letter"] == CONTENT
+
+    removed.wipe()
+    removed.start()
+    cluster.until(lambda: removed.connections() == 1)
+    last.cli("node", "remove", "--yes", removed.id())
+    cluster.until(lambda: troubles(removed) == ["node_banned"])
+    last.cli("node", "admit", removed.id())
+    last.connect_to(removed)
+    cluster.until(lambda: troubles(last) == troubles(removed) == [])
+    last.apply_layout(3, removed.role("zone2"))
+    cluster.settle()
+    assert files(cluster, removed)["rescued/letter"] == CONTENT

@@ -1,0 +1,339 @@
+"""Tests of nodes that stop being replicas, with and without handing their rows over."""
+
+import asyncio
+import errno
+
+import pytest
+
+from garage_lite.core.cluster.layout.gossip import ENDPOINT as LAYOUT
+from garage_lite.core.cluster.layout.state import ROW
+from garage_lite.core.cluster.table.service import WRITE
+from garage_lite.core.errors import InvalidArgument, NodeOutdated, Unavailable
+from garage_lite.core.model.rowkeys import Table
+from garage_lite.core.sync.digest import shard_of
+from tests.objects import get_or_none, put
+from tests.sim.cases.limited_space import take_room
+from tests.sim.cases.scripted import ABSENT
+from tests.sim.harness.blocks import stored_blocks
+from tests.sim.harness.convergence import raw_rows
+from tests.sim.harness.loop import fast_forward
+from tests.sim.harness.simulation import Workload, simulate
+from tests.sim.workloads.absences import pass_days, tombstones
+from tests.sim.workloads.directed import change, holding
+from tests.sim.workloads.layout_changes import acknowledged, losing, settled, skip
+from tests.sim.workloads.operator import Operator
+
+OLD, NEW = b"old" * 3000, b"new" * 3000
+FILES = {"kept": OLD, "deleted": None, "replaced": NEW}
+"""What the cluster holds after `store` and `go_on`."""
+
+
+def play(drive, copies=3, mode="consistent"):
+    """Run a case on as many nodes as there are copies, and a spare one."""
+    simulate(Workload(drive, (), (), nodes=(copies,), copies=(copies,), spare=1, modes=(mode,)), 1)
+
+
+def objects(node):
+    return raw_rows(node.running, bytes((Table.OBJECT,)), bytes((Table.OBJECT + 1,)))
+
+
+def history(node):
+    return node.running.layout.history
+
+
+def slowed(run, number):
+    """Hold back every comparison with one node."""
+    everyone = range(len(run.cluster.nodes))
+    to, by = (
+        holding(run, "sync/digests", [number]),
+        holding(run, "sync/digests", everyone, [number]),
+    )
+    return losing(to, by)
+
+
+async def store(run):
+    for key in FILES:
+        await run.cluster.nodes[0].run(put, run.bucket, key, OLD)
+    await asyncio.sleep(5)
+
+
+async def go_on(run):
+    """Delete two files, and use one name again when their tombstones are gone."""
+    a = run.cluster.nodes[0]
+    for key in (b"deleted", b"replaced"):
+        await a.run(lambda node, key=key: node.objects.delete(run.bucket, key))
+    for _ in range(4):
+        await pass_days(run, 1.2)
+    assert not tombstones(a)
+    await a.run(put, run.bucket, "replaced", NEW, guard=ABSENT)
+
+
+async def check(run, *numbers):
+    for number in numbers:
+        node = run.cluster.nodes[number]
+        assert {key: await node.run(get_or_none, run.bucket, key) for key in FILES} == FILES
+
+
+async def replace_offline_node(run):
+    await asyncio.sleep(30)
+    await change(run, (0, 1, 3))
+    await skip(run, 0, allow=False)
+    await run.cluster.until(lambda: history(run.cluster.nodes[0]).floor == 2)
+
+
+async def troubles(operator, number):
+    found = await operator.ask(number, "ListClusterTroubles")
+    return [(one["kind"], [each["name"] for each in one["actions"]]) for one in found["troubles"]]
+
+
+# --- nodes that retire
+
+
+@pytest.mark.parametrize(
+    ("copies", "mode"), [(3, "consistent"), (1, "consistent"), (3, "degraded"), (3, "dangerous")]
+)
+def test_a_slow_node_hands_everything_over_although_it_restarts(copies, mode):
+    async def drive(run):
+        old, new, staying = run.cluster.nodes[0], run.cluster.nodes[-1], range(1, copies + 1)
+        with slowed(run, 0):
+            with losing(holding(run, WRITE, staying if mode == "dangerous" else ())):
+                await old.run(put, run.bucket, "small", b"content")
+                await asyncio.sleep(1)
+            await old.run(put, run.bucket, "large", OLD)
+            await change(run, staying)
+            await fast_forward(400)
+            old.kill(power=True)
+            await fast_forward(120)
+            await old.start()
+            await asyncio.sleep(20)
+            assert history(new).floor == 1 and len(objects(old)) == 2
+        await run.cluster.until(lambda: old.running.workers.drain.empty, 900, pause=1)
+        assert not objects(old) and not stored_blocks(old)
+        await old.stop()
+        assert await new.run(get_or_none, run.bucket, "small") == b"content"
+        assert await new.run(get_or_none, run.bucket, "large") == OLD
+
+    play(drive, copies, mode)
+
+
+@pytest.mark.parametrize("chosen", [(0, 1, 3), (0, 1, 2, 3)])
+def test_a_full_node_hands_its_rows_over(chosen):
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        await store(run)
+        await take_room(c, "limit")
+        await a.run(put, run.bucket, "missed", NEW)
+        await change(run, chosen)
+        await settled(run)
+        assert history(c).floor == 2
+        assert await c.run(get_or_none, run.bucket, "missed") == NEW
+
+    play(drive)
+
+
+def test_skipping_gives_up_no_write_that_one_node_has_acknowledged():
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        run.cluster.isolate([2])
+        await c.run(put, run.bucket, "lone", NEW)
+        await asyncio.sleep(30)
+        await change(run, (0, 1, 3))
+        await skip(run, 0, allow=False)
+        await fast_forward(400)
+        assert await troubles(Operator(run), 0) == [("layout_stuck", ["give_up_data"])]
+        run.cluster.network.heal()
+        await run.cluster.until(lambda: c.running.workers.drain.empty, 900, pause=1)
+        assert await a.run(get_or_none, run.bucket, "lone") == NEW
+
+    play(drive, mode="dangerous")
+
+
+@pytest.mark.parametrize("gets_role", [False, True])
+def test_the_proof_of_a_handover_survives_a_power_cut(gets_role):
+    """The node goes off before it has dropped its rows, and returns days later."""
+
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        await store(run)
+        with losing(holding(run, "sync/digests", range(4), [0, 1])):
+            await change(run, (0, 1, 3))
+            await acknowledged(run)
+            await run.cluster.until(lambda: c.id not in history(a).unsynced(2))
+            assert len(objects(c)) == 3
+            c.kill(power=True)
+        await settled(run)
+        await go_on(run)
+        if gets_role:
+            await change(run, (0, 1, 2))
+        await c.start()
+        await settled(run)
+        await asyncio.sleep(30)
+        await check(run, 0, 1, 2)
+        assert len(objects(c)) == (2 if gets_role else 0)
+
+    play(drive)
+
+
+# --- nodes that were removed while they were offline
+
+
+@pytest.mark.parametrize("role", [None, "before", "after"])
+@pytest.mark.parametrize("way", ["off", "cut off", "off during the change"])
+def test_a_removed_node_keeps_its_data_and_changes_nothing(way, role):
+    async def drive(run):
+        c, operator = run.cluster.nodes[2], Operator(run)
+        await store(run)
+        kept = objects(c), set(stored_blocks(c))
+        if way == "off during the change":
+            with slowed(run, 2):
+                await change(run, (0, 1, 3))
+                await acknowledged(run)
+                c.kill(power=True)
+            await fast_forward(330)
+        else:
+            c.kill(power=True) if way == "off" else run.cluster.isolate([2])
+            await replace_offline_node(run)
+        await go_on(run)
+        if role == "before":
+            await change(run, (0, 1, 2))
+        with losing(holding(run, LAYOUT, range(4))):  # The layout is the last thing that it learns.
+            await run.cluster.mend()
+            await asyncio.sleep(30)
+            with pytest.raises(Unavailable):
+                await c.run(get_or_none, run.bucket, "deleted")
+        await asyncio.sleep(30)
+        if role == "after":
+            await run.cluster.change_layout(0, (0, 1, 2))
+        await pass_days(run, 2)
+        advice = [("node_outdated", ["rescue_files", "start_empty"])]
+        assert await troubles(operator, 0) == advice
+        run.cluster.isolate([2])
+        c.kill(power=True)
+        await c.start()
+        assert await troubles(operator, 2) == advice
+        with pytest.raises(NodeOutdated):
+            await c.run(lambda node: node.catalog.ensure_fresh())
+        run.cluster.network.heal()
+        await pass_days(run, 2)
+        await check(run, 0, 1, 3)
+        assert (objects(c), set(stored_blocks(c))) == kept
+
+        await c.stop()
+        run.cluster.empty(2)
+        await run.cluster.mend()
+        if role is None:
+            await change(run, (0, 1, 2))
+        await settled(run)
+        await asyncio.sleep(30)
+        await check(run, 0, 1, 2)
+        assert len(objects(c)) == 2 and not await troubles(operator, 0)
+
+    play(drive)
+
+
+def test_a_removed_node_whose_disk_fails_changes_nothing():
+    async def drive(run):
+        c = run.cluster.nodes[2]
+        await store(run)
+        run.cluster.isolate([2])
+        await replace_offline_node(run)
+        await go_on(run)
+        await change(run, (0, 1, 2))
+        c.files.fail_if(lambda call, path: errno.ENOSPC * (call == "write"))
+        run.cluster.network.heal()
+        await asyncio.sleep(60)
+        c.kill(power=False)
+        await run.cluster.mend()
+        await asyncio.sleep(60)
+        await check(run, 0, 1, 3)
+        assert len(objects(c)) == 3
+
+    play(drive)
+
+
+def test_the_role_of_a_removed_node_can_be_taken_back_while_it_runs():
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        await store(run)
+        await c.stop()
+        await replace_offline_node(run)
+        await c.start()
+        await change(run, (0, 1, 2))
+        await change(run, (0, 1, 3))
+        await run.cluster.until(lambda: history(a).floor == 4)
+        assert await a.run(get_or_none, run.bucket, "kept") == OLD and len(objects(c)) == 3
+
+    play(drive)
+
+
+def test_a_role_that_would_stop_all_writes_is_refused():
+    async def drive(run):
+        a, b, _ = run.cluster.nodes
+        await store(run)
+        await b.stop()
+        await change(run, (0, 2))
+        await skip(run, 0, allow=True)
+        await settled(run)
+        await b.start()
+        await asyncio.sleep(20)
+        with pytest.raises(InvalidArgument, match="Start it empty first"):
+            await run.cluster.change_layout(0, (0, 1))
+        with pytest.raises(NodeOutdated):
+            await run.cluster.change_layout(1, (0, 1))
+        assert history(a).current.number == 2
+
+    play(drive, copies=2)
+
+
+def test_a_member_that_goes_back_to_older_metadata_recovers():
+    """Its record of the handover is lost with the newer metadata."""
+
+    async def drive(run):
+        c = run.cluster.nodes[2]
+        await store(run)
+        older = c.files.copy()
+        await change(run, range(4))
+        await settled(run)
+        await go_on(run)
+        await c.stop()
+        run.cluster.restore(2, older)
+        await c.start()
+        await asyncio.sleep(120)
+        assert history(c).floor == 2 and not c.running.workers.is_recovering()
+        await check(run, *range(4))
+
+    play(drive)
+
+
+def test_a_removed_node_of_an_older_release_gets_no_digest_and_no_role():
+    """Such a node adopts the layout with its rows, and keeps them when it is updated."""
+
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        await store(run)
+        await c.stop()
+        c.feature_level = 4
+        await run.cluster.mend()
+        run.cluster.isolate([2])
+        await replace_offline_node(run)
+        await go_on(run)
+        with pytest.raises(InvalidArgument, match="Update it"):
+            await run.cluster.change_layout(0, (0, 1, 2))
+
+        await c.run(lambda node: node.workers.stop())
+        rows = [(ROW, history(a).encode()), (ROW + b" handover", None)]
+        await c.run(lambda node: node.metadata.commit(rows))
+        c.running.layout._publish(history(a))
+        await run.cluster.mend()
+        await asyncio.sleep(20)
+        shards = [shard_of(min(objects(c)))]
+        found = await c.run(lambda node: node.workers.sync._exchange.compare(a.id, shards))
+        assert found.unknown == shards
+
+        await c.stop()
+        await c.start()
+        await pass_days(run, 2)
+        assert len(objects(c)) == 3 and c.running.layout.handover.is_outdated
+        await check(run, 0, 1, 3)
+
+    play(drive)
