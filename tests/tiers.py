@@ -186,6 +186,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_bucket_deletion.py",
         "tests/sim/cases/test_compaction_in_doubt.py",
         "tests/sim/cases/test_conditional.py",
+        "tests/sim/cases/test_confirmed_settings.py",
         "tests/sim/cases/test_deleted_keys.py",
         "tests/sim/cases/test_feature_levels.py",
         "tests/sim/cases/test_known_faults.py",

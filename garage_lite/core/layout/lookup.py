@@ -99,6 +99,16 @@ class Lookup:
             for held in self.catalog_write_sets()
         ]
 
+    def catalog_strict_sets(self) -> list[NodeSet]:
+        """Return read sets that overlap every write quorum of the catalog, in any consistency mode.
+
+        One of two nodes is not enough, because the other may have changed the layout without it.
+        """
+        return [
+            NodeSet(version, nodes, max(len(nodes) - written + 1, min(len(nodes), 2)))
+            for version, nodes, written in self.catalog_write_sets()
+        ]
+
     def holds(self, node: NodeId, partition: int, *, data: bool = False) -> bool:
         """Return whether `node` is a replica of the partition in any active version."""
         for held in self._active:

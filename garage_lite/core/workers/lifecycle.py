@@ -1,7 +1,7 @@
 """The worker that applies bucket lifecycle rules once a day.
 
 Each bucket is processed by its first replica. A run starts at the beginning of the day, resumes
-after a restart, and is throttled.
+after a restart, and is throttled. It waits while too few nodes confirm the rules.
 
 Expiration deletes data based on the time, so the clock is not trusted blindly. The worker uses the
 median of the nodes' clocks. After a jump or a long gap, it applies the rules as of the last trusted
@@ -21,7 +21,7 @@ import msgpack
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.disk.monitor import SmallState
-from garage_lite.core.errors import NoSuchBucket
+from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Bucket
@@ -44,6 +44,7 @@ from garage_lite.core.workers.runtime.runner import (
 log = logging.getLogger(__name__)
 
 POLL_SECONDS: Final = 60.0
+RETRY_SECONDS: Final = 10.0
 TRANQUILITY: Final = 2
 CHECKPOINT_US: Final = 60_000_000
 _ROW: Final = "lifecycle"
@@ -108,7 +109,9 @@ class LifecycleWorker:
         self._left: list[BucketId] | None = None
         """Buckets that this run has not finished, in reverse order."""
         self._bucket_count = 0
-        self._scan: tuple[BucketId, LifecycleScan] | None = None
+        self._scan: tuple[Bucket, LifecycleScan] | None = None
+        self._unconfirmed: str | None = None
+        """Why the rules could not be confirmed at the last step."""
         self._checkpoint_us = 0
         self._record_us = 0
 
@@ -119,7 +122,12 @@ class LifecycleWorker:
         day = self.calendar.day(now_ms)
         if not self._run.running and not await self._begin(day):
             return IDLE
-        start_us = self._monotonic_us()
+        try:
+            await self._catalog.confirm_rules()
+        except Unavailable as error:
+            self._unconfirmed = error.message
+            return IDLE
+        self._unconfirmed, start_us = None, self._monotonic_us()
         if not await self._advance(now_ms):
             await self._checkpoint(self._run._replace(running=False, bucket=b"", row=b""))
             self._left = self._scan = None
@@ -211,8 +219,9 @@ class LifecycleWorker:
         return False
 
     async def _step(self, bucket: Bucket, now_ms: int) -> None:
-        if self._scan is None or self._scan[0] != bucket.id:
-            self._scan = bucket.id, LifecycleScan(self._store, bucket, self.calendar, self._future)
+        if self._scan is None or self._scan[0] != bucket:
+            scan = LifecycleScan(self._store, self._catalog, bucket, self.calendar, self._future)
+            self._scan = bucket, scan
         run = self._run
         row = run.row if run.bucket == bucket.id and run.row else None
         done = await self._scan[1].step(row, now_ms)
@@ -258,7 +267,8 @@ class LifecycleWorker:
         if wall_us is not None:
             tomorrow = self.calendar.day(wall_us // 1000) + 1
             seconds = self.calendar.start(tomorrow) / 1000 - wall_us / 1_000_000
-        await asyncio.sleep(min(max(seconds, 0.01), POLL_SECONDS))
+        longest = POLL_SECONDS if self._unconfirmed is None else RETRY_SECONDS
+        await asyncio.sleep(min(max(seconds, 0.01), longest))
 
     def last_completed(self) -> str:
         """Return the date of the last run that has ended, or "never"."""
@@ -276,6 +286,8 @@ class LifecycleWorker:
         lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
         if self._days.is_paused:
             lines.insert(0, "Paused because the clock jumped ahead")
+        if self._unconfirmed is not None:
+            lines.insert(0, f"Waiting for other nodes to confirm the rules: {self._unconfirmed}")
         if not run.running:
             return WorkerProgress(freeform=lines if run.day != NEVER else ())
         done = self._bucket_count - len(self._left or ())

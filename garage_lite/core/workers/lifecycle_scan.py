@@ -6,6 +6,7 @@ rows stream by, so a key may have any number of them.
 A deletion removes exactly the version that was evaluated, or nothing. The scan read that version
 from one replica some time ago. A current version is therefore deleted on the condition that it is
 still current, and other versions only after a quorum read has confirmed their state.
+The bucket's settings are confirmed last, because those reads can take any length of time.
 
 In a bucket with Object Lock, the wall clock only selects the candidates. `AgreedTime` must then
 confirm that a date has passed, and that a noncurrent version has been so for the rule's days.
@@ -13,13 +14,13 @@ confirm that a date has passed, and that a noncurrent version has been so for th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.lsm.loop_reads import RowScan
-from garage_lite.core.errors import CallerError, NoSuchUpload, QuorumNotReached
+from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, QuorumNotReached
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     NONCURRENT_SINCE,
@@ -53,6 +54,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.model.uploads import Upload, UploadState
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
@@ -80,6 +82,7 @@ async def remove_noncurrent(
     key: bytes,
     expired: Iterable[ObjectVersion],
     noncurrent_ms: int = 0,
+    may_delete: Callable[[], Awaitable[bool]] | None = None,
 ) -> int:
     """Permanently delete the given versions of a key, and return the number deleted.
 
@@ -95,18 +98,9 @@ async def remove_noncurrent(
     rows = await store.tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
     alive = live_versions(decode_versions(rows))
     gone = [version for version in reversed(alive) if is_expired(alive, version)]
-    return await store.objects.remove_expired(bucket, key, gone, is_expired, noncurrent_ms)
-
-
-async def remove_lone_marker(
-    store: LifecycleServices, bucket: Bucket, key: bytes, stamp: VersionTimestamp
-) -> int:
-    """Remove a delete marker if it is the key's only live version. Return 1 if it was removed."""
-    rows = await store.tables.with_prefix(object_prefix(bucket.id, key))
-    alive = live_versions(decode_versions(rows))
-    if len(alive) != 1 or alive[0].timestamp != stamp or alive[0].has_data:
+    if may_delete is not None and not await may_delete():
         return 0
-    return await store.objects.remove_expired(bucket, key, alive, lambda now, _: len(now) == 1)
+    return await store.objects.remove_expired(bucket, key, gone, is_expired, noncurrent_ms)
 
 
 STEP_ROWS: Final = 1000
@@ -175,16 +169,18 @@ def _common_prefix(first: bytes, last: bytes) -> bytes:
 
 
 class LifecycleScan:
-    """The lifecycle scan of one bucket, using the rules that the bucket had when the scan began."""
+    """The lifecycle scan of one bucket. It deletes nothing once the bucket's settings change."""
 
     def __init__(
         self,
         store: LifecycleServices,
+        catalog: CatalogCache,
         bucket: Bucket,
         calendar: Calendar,
         future: FutureWrites | None = None,
     ) -> None:
-        self._store = store
+        self._store, self._catalog = store, catalog
+        self._is_outdated = False
         # Only a single node's timestamps are in the order of its writes. Locks keep their dates.
         self._future = future if store.tables.single_node and not may_hold_locks(bucket) else None
         self._bucket = bucket
@@ -218,7 +214,7 @@ class LifecycleScan:
         """Run one step from the position that the previous step returned, or from the start if `at`
         is None.
 
-        After an error, the rows of the failed step are evaluated again.
+        After an error or a change of the settings, the rows of that step are evaluated again.
         """
         table = Table.UPLOAD if at is not None and table_of(at) == Table.UPLOAD else Table.OBJECT
         start = self._starts[table]
@@ -229,6 +225,8 @@ class LifecycleScan:
             except BaseException:
                 self._key = None
                 raise
+            if self._is_outdated:
+                return done._replace(next=at or in_bucket(table, self._bucket.id))
             if done.next is not None:
                 return done
         else:
@@ -236,6 +234,15 @@ class LifecycleScan:
         if table is Table.OBJECT:
             return done._replace(next=in_bucket(Table.UPLOAD, self._bucket.id))
         return done
+
+    async def _may_delete(self) -> bool:
+        """Return whether the scan's settings are still in force. Raises QuorumNotReached."""
+        try:
+            bucket = await self._catalog.confirmed_bucket(self._bucket.id, for_rules=True)
+        except NoSuchBucket:
+            bucket = None
+        self._is_outdated |= bucket != self._bucket
+        return not self._is_outdated
 
     # --- objects
 
@@ -302,7 +309,7 @@ class LifecycleScan:
             await self._confirm(found.due_ms)
             pairs = zip(found.current, found.due_ms, strict=True)
             found.current = [one for one, due_ms in pairs if due_ms <= self._passed_ms]
-        if found.current:
+        if found.current and await self._may_delete():
             count += await expire_current(self._store.objects, bucket, found.current)
         noncurrent = list(found.noncurrent.items())
         count += sum([gone async for gone in map_bounded(self._remove_noncurrent, noncurrent)])
@@ -322,7 +329,9 @@ class LifecycleScan:
     ) -> int:
         key, days = group
         period_ms = days * self._calendar.day_ms
-        count = await remove_noncurrent(self._store, self._bucket, key, expired, period_ms)
+        count = await remove_noncurrent(
+            self._store, self._bucket, key, expired, period_ms, self._may_delete
+        )
         if count and rules_of(self._bucket):
             if count < len(expired):
                 prefix = object_prefix(self._bucket.id, key)
@@ -335,14 +344,16 @@ class LifecycleScan:
         return count
 
     async def _remove_marker(self, key: bytes, stamp: VersionTimestamp) -> int:
-        tables, bucket = self._store.tables, self._bucket
-        # Only the marker's row says whether its version id is "null".
-        prefix = object_prefix(bucket.id, key)
-        row = await tables.get(object_row(prefix, stamp)) if rules_of(bucket) else None
-        gone = await remove_lone_marker(self._store, bucket, key, stamp)
-        if gone and row:
-            marker = ObjectVersion.decode(stamp, row)
-            await self._store.objects.report_expired(bucket, key, [marker.version_id])
+        """Remove a delete marker if it is the key's only live version. Return 1 if it is gone."""
+        objects, bucket = self._store.objects, self._bucket
+        rows = await self._store.tables.with_prefix(object_prefix(bucket.id, key))
+        alive = live_versions(decode_versions(rows))
+        is_alone = len(alive) == 1 and alive[0].timestamp == stamp and not alive[0].has_data
+        if not (is_alone and await self._may_delete()):
+            return 0
+        gone = await objects.remove_expired(bucket, key, alive, lambda now, _: len(now) == 1)
+        if gone and rules_of(bucket):
+            await objects.report_expired(bucket, key, [alive[0].version_id])
         return gone
 
     # --- uploads
@@ -362,6 +373,8 @@ class LifecycleScan:
                 break
         aborted = 0
         for key in due:
+            if not await self._may_delete():
+                break
             try:
                 await self._store.uploads.abort(
                     self._bucket.id, upload_name_of(key), upload_id_of(key)

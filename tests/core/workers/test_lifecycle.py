@@ -11,9 +11,11 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, build_document
+from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.core.store.objects.requests import ImportOrigin
 from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
@@ -229,6 +231,31 @@ async def test_a_noncurrent_version_that_became_current_stays(
     monkeypatch.setattr(lifecycle_scan, "remove_noncurrent", late)
     await w.later(2)
     assert (await w.call("GET", "/bucket/k")).body == b"x"
+
+
+@pytest.mark.parametrize("period", ["days", "noncurrent_days", "expired_marker", "abort_days"])
+@pytest.mark.parametrize("prefix", ["a", "k", "z"])
+async def test_a_rule_that_changes_during_a_scan(
+    w: Expiring, monkeypatch: pytest.MonkeyPatch, period: str, prefix: str
+) -> None:
+    await w.switch(Versioning.ENABLED)
+    await w.fill("k", "k")
+    await w.call("DELETE", "/bucket/k-marker")
+    await w.call("POST", "/bucket/k", "uploads=")
+    await w.rules(rule(**{period: 1}))
+    changes = [rule(prefix=prefix, **{period: 1})]
+
+    async def slow_scan(*arguments: Any) -> Any:
+        async for batch in RowScan(*arguments):
+            if changes and (period != "abort_days" or table_of(arguments[1]) == Table.UPLOAD):
+                await w.rules(changes.pop())
+            yield batch
+
+    monkeypatch.setattr(lifecycle_scan, "RowScan", slow_scan)
+    await w.later(2)
+    uploads = (await w.uploads.list_uploads(w.settings.id)).entries
+    is_untouched = await w.all_versions() == ["k", "k", "-k-marker"] and len(uploads) == 1
+    assert not changes and is_untouched == (prefix != "k")
 
 
 async def test_many_versions_are_judged_in_steps(

@@ -105,7 +105,7 @@ def test_what_the_node_has_not_heard_of_stays(versioning: Versioning) -> None:
             with cut_off(w, leader):
                 await asyncio.sleep(10)
                 await w.cluster.nodes[leader - 1].run(put, NAME, b"k", b"new")
-            await w.cluster.until(lambda: w.node(leader).tables.is_first_replica(row))
+            await w.cluster.until(w.node(leader).tables.has_catalog_quorum, pause=0.0001)
             own = w.node(leader).tables.durable().with_prefix(object_prefix(bucket, b"k"))
             assert len(own) == 1, "it knows the old version alone"
             said = await w.cluster.nodes[leader].run(one_run)

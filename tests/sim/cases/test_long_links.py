@@ -12,6 +12,7 @@ from garage_lite.core.crdt import Lww
 from garage_lite.core.model.lifecycle import DAY_MS, Calendar
 from garage_lite.core.model.rowkeys import (
     Table,
+    catalog_row,
     inline_row,
 )
 from garage_lite.core.store.copy import CopyPartRequest, CopyRequest, CopySource
@@ -98,9 +99,9 @@ def test_old_versions_of_many_keys_expire_side_by_side() -> None:
     async def expire(node: Node) -> int:
         rules = {"rules": [{"id": "old", "enabled": True, "noncurrent_days": 1}]}
         bucket = replace(VERSIONED, lifecycle=Lww(1, rules))
-        walk = LifecycleScan(
-            LifecycleServices(node.tables, node.objects, node.uploads), bucket, Calendar()
-        )
+        node.catalog.refresh(catalog_row(Table.BUCKET, bucket.id), bucket.encode())
+        store = LifecycleServices(node.tables, node.objects, node.uploads)
+        walk = LifecycleScan(store, node.catalog, node.catalog.bucket_by_id(bucket.id), Calendar())
         return (await walk.step(None, node.storage.clock.now_ms() + 3 * DAY_MS)).expired
 
     async def test(cluster: Cluster) -> None:

@@ -128,6 +128,7 @@ class SettingsLease:
         self._refresh_task: asyncio.Task[None] | None = None
         self._refreshed_at = float("-inf")
         self._renewal_task: asyncio.Task[None] | None = None
+        self._confirming = asyncio.Lock()
         self._started = False
         self._has_failed = False
         replica.listen(self._changed)
@@ -189,6 +190,15 @@ class SettingsLease:
             raise NodeStopping
         refresh_task.result()
 
+    async def confirm(self) -> None:
+        """Like `fresh`, but ask peers even if the read quorum is one. It raises the same errors."""
+        if self._cluster.has_duplicate_id():
+            raise RunsTwice
+        async with self._confirming:
+            until_us = self._expiry(self._layout.lookup.catalog_strict_sets())
+            if not self._layout.single_node and self._clock.monotonic_us() >= until_us:
+                await self._renew(strict=True)
+
     async def _paced_renew(self) -> None:
         now = asyncio.get_running_loop().time()
         await asyncio.sleep(max(0.0, self._refreshed_at + REFRESH_INTERVAL_SECONDS - now))
@@ -218,11 +228,12 @@ class SettingsLease:
             self._renewal_task = asyncio.create_task(self._renewal_loop())
 
     def _update_expiry(self) -> None:
-        lookup = self._layout.lookup
+        self._until_us = self._expiry(self._layout.lookup.catalog_read_sets())
+
+    def _expiry(self, readers: Iterable[NodeSet]) -> int:
         # Writers do not wait for a node without a role.
-        holds = self._here in lookup.nodes
-        readers = map(_quorum, lookup.catalog_read_sets())
-        self._until_us = self._lease.until(readers) if holds else NEVER
+        holds = self._here in self._layout.lookup.nodes
+        return self._lease.until(map(_quorum, readers)) if holds else NEVER
 
     async def _renewal_loop(self) -> None:
         try:
@@ -237,22 +248,22 @@ class SettingsLease:
         finally:
             self._renewal_task = None
 
-    async def _renew(self) -> None:
+    async def _renew(self, *, strict: bool = False) -> None:
         """Apply everything that a read quorum had applied before the call.
 
         Raises QuorumNotReached or StorageFailed.
         """
 
         async def attempt() -> None:
-            if (ahead := await self._poll_all(self._layout.lookup)) is not None:
+            if (ahead := await self._poll_all(self._layout.lookup, strict)) is not None:
                 raise LayoutOutdated(ahead)
 
         await retry_on_new_layout(attempt, self._pull_layout)
 
-    async def _poll_all(self, lookup: Lookup) -> NodeId | None:
+    async def _poll_all(self, lookup: Lookup, strict: bool) -> NodeId | None:
         """Poll the peers. Return the node that rejected this node's layout as outdated, if any."""
         requested_us = self._clock.monotonic_us()
-        readers = lookup.catalog_read_sets()
+        readers = lookup.catalog_strict_sets() if strict else lookup.catalog_read_sets()
         own = await self._rows.can_serve_soon(_SETTINGS[0])
         if own:
             self._lease.granted(self._here, requested_us)
@@ -267,8 +278,9 @@ class SettingsLease:
                 raise Recovering
 
         outcome = await self._calls.write(readers, request, 0)
-        self._has_failed = outcome.verdict() is not QuorumResult.DONE
-        if not self._has_failed:
+        if not strict:
+            self._has_failed = outcome.verdict() is not QuorumResult.DONE
+        if outcome.verdict() is QuorumResult.DONE:
             return None
         for node in outcome.failed_with(StaleLayout):
             return node

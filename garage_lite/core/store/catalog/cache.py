@@ -6,7 +6,7 @@ in `core/store/buckets.py`, `access_keys.py` and `admin_tokens.py`.
 
 In a cluster the cache is only current while this node holds its lease. Callers must call
 `ensure_fresh` before they base a decision on it, and `fetch_latest` before they report that
-something does not exist.
+something does not exist. Background work that deletes or replaces objects uses `confirmed_bucket`.
 """
 
 from __future__ import annotations
@@ -89,6 +89,20 @@ class CatalogCache:
         """Like `ensure_fresh`, but also fetch newly created entries. Raises QuorumNotReached."""
         if self._lease is not None:
             await self._lease.refresh()
+
+    async def confirm_rules(self) -> None:
+        """Like `ensure_fresh`, but ask peers even if the read quorum is one."""
+        if self._lease is not None:
+            await self._lease.confirm()
+
+    async def confirmed_bucket(self, bucket_id: BucketId, *, for_rules: bool = False) -> Bucket:
+        """Renew the lease and return the bucket. Raises NoSuchBucket or QuorumNotReached.
+
+        Call this for each batch that deletes or replaces objects, after the reads that select them.
+        Set `for_rules` if the settings themselves order the deletion, rather than a request.
+        """
+        await (self.confirm_rules() if for_rules else self.ensure_fresh())
+        return self.bucket_by_id(bucket_id)
 
     def refresh(self, key: bytes, value: bytes | None) -> None:
         """Merge a changed row into the cache, or drop it if `value` is None.
