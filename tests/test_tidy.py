@@ -590,6 +590,24 @@ def test_tests_are_skipped_only_outside_ci() -> None:
     assert {file.path for file in summaries("tests") if file.skips} == MAY_SKIP_IN_CI
 
 
+def test_background_deletions_use_confirmed_settings() -> None:
+    """A module that deletes or replaces objects gets its buckets from `confirmed_bucket`."""
+    writes = re.compile(r"objects\.(put|delete\w*|remove_expired)$|uploads\.(abort|complete)$")
+    found = {}
+    for module in modules():
+        if within(module.name, ("core.workers", "core.store.versions.emptying", "services")):
+            used = [ast.unparse(n) for n in nodes(module.tree) if isinstance(n, ast.Attribute)]
+            names = [each.rpartition(".")[2] for each in used]
+            cached = sum(name in ("bucket_by_id", "resolve") for name in names)
+            if any(map(writes.search, used)) and (cached or "confirmed_bucket" not in names):
+                found[module.name] = cached
+    assert found == {
+        "services.friends.hosting": 2,  # It also serves reads.
+        "services.transfer.importing.folder_job": 0,  # `LocalDestination` confirms for these two.
+        "services.transfer.importing.writer": 0,
+    }
+
+
 def test_every_module_says_what_it_is() -> None:
     assert not [file.path for file in all_summaries() if file.lacks_docstring]
 

@@ -106,14 +106,13 @@ class PurgeJob(BucketJob):
         if not (self._is_key_known or self.uploads.count):
             raise InvalidArgument(_UNKNOWN_KEY)
 
-    def _checked_bucket(self) -> Bucket:
-        bucket = self._services.catalog.bucket_by_id(self.bucket)
+    async def _checked_bucket(self) -> Bucket:
+        bucket = await self._services.catalog.confirmed_bucket(self.bucket)
         check_purge_versioning(bucket)
         return bucket
 
     async def _next_uploads(self) -> bool:
         """Handle one page, and return whether there is another. So does `_next_page`."""
-        self._checked_bucket()
         page = await self._services.uploads.list_uploads(
             self.bucket, after=self._upload_marker, limit=PAGE_UPLOADS
         )
@@ -143,15 +142,16 @@ class PurgeJob(BucketJob):
                     self.scope.covers_writer(writer_of(entry.upload.attributes))
                     and not self.is_preview
                 ):
+                    await self._checked_bucket()
                     await uploads.abort(*where)
                 return size
         return None
 
     async def _next_page(self) -> bool:
-        bucket = self._checked_bucket()
         page = self._page = self._page or await page_after(
-            self._services.listing, bucket.id, self._marker, limit=PAGE_VERSIONS
+            self._services.listing, self.bucket, self._marker, limit=PAGE_VERSIONS
         )
+        bucket = await self._checked_bucket()
         recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
         chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
         now_ms = self._services.clock.now_ms()

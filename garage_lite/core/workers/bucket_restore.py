@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import DiskFull, GarageLiteError
+from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.configuration import LockMode, default_retention
 from garage_lite.core.model.vault import former_locks
@@ -41,7 +41,7 @@ from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
 
 PAGE_VERSIONS: Final = 500
 _CONCURRENT_KEYS: Final = 8
-_LISTING_ATTEMPTS: Final = 5
+_ATTEMPTS: Final = 5
 _NO_SPACE: Final = (
     "The disk is full or the storage limit is reached, and a restore needs space for its copies."
 )
@@ -97,7 +97,7 @@ class RestoreJob(BucketJob):
         read = partial(self._services.listing.versions, self.bucket, prefix=self.point.prefix)
         while True:
             after = partial(read, key_marker=marker.key, version_marker=marker.version_id)
-            page = await self._step(partial(after, limit=PAGE_VERSIONS), _LISTING_ATTEMPTS)
+            page = await self._step(partial(after, limit=PAGE_VERSIONS), _ATTEMPTS)
             histories = iter(reader.feed(page.entries, is_last=page.next is None))
             await gather_or_cancel([self._drain(histories) for _ in range(_CONCURRENT_KEYS)])
             self.job.check_canceled()
@@ -121,7 +121,11 @@ class RestoreJob(BucketJob):
             return
         if action is not RestoreAction.KEEP:
             await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
-        bucket = self._services.catalog.bucket_by_id(self.bucket)
+        try:
+            bucket = await self._services.catalog.confirmed_bucket(self.bucket)
+        except Unavailable:  # `_step` is only for retries: its cancellation interrupts other keys.
+            confirm = partial(self._services.catalog.confirmed_bucket, self.bucket)
+            bucket = await self._step(confirm, _ATTEMPTS)
         # A write made with this state removes no version, even if versioning is suspended now.
         check_versioning(bucket)
         try:

@@ -104,12 +104,11 @@ async def _configure(node: Node, bucket: BucketId, me: str, space: int) -> None:
 async def delete_bucket(node: Node, bucket_id: BucketId) -> None:
     """Delete a vault with all its versions. Raises GarageLiteError."""
     with contextlib.suppress(NoSuchBucket):
-        bucket = node.catalog.bucket_by_id(bucket_id)
         marker: VersionListMarker | None = START
         while marker is not None:
             page = await page_after(node.listing, bucket_id, marker, limit=STEP_VERSIONS)
             keys = [DeleteKey(each.key, each.version_id, bypass=True) for each in page.entries]
-            await node.objects.delete_many(bucket, keys)
+            await node.objects.delete_many(await node.catalog.confirmed_bucket(bucket_id), keys)
             marker = page.next
         await node.buckets.delete(bucket_id)  # It fails if a version was refused.
 
@@ -189,7 +188,8 @@ class GuestFiles:
 
     async def put(self, name: str, size: int, pieces: AsyncIterator[Buffer]) -> None:
         """The guest has encrypted the file, and a restore must not need the host's key as well."""
-        if encrypts_by_default(self.bucket):  # Release cd694862 applied the default of new buckets.
+        bucket = await self._node.catalog.confirmed_bucket(self.bucket.id)
+        if encrypts_by_default(bucket):  # Release cd694862 applied the default of new buckets.
             await self._node.buckets.configure(self.bucket.id, {ENCRYPTION: None})
         await self._node.objects.put(PutRequest(self.bucket, name.encode(), _Body(size, pieces)))
 
@@ -256,7 +256,8 @@ class GuestFiles:
     async def _serve_remove(self, request: RpcRequest) -> None:
         name = protocol.remove_request(request.payload)
         if await self.find(name) is not None:
-            await self._node.objects.delete(self.bucket, name.encode())
+            bucket = await self._node.catalog.confirmed_bucket(self.bucket.id)
+            await self._node.objects.delete(bucket, name.encode())
 
     async def _serve_list(self, request: RpcRequest) -> Any:
         text, last, before_us = protocol.list_request(request.payload)

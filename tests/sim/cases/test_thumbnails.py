@@ -223,7 +223,9 @@ def test_it_stays_with_a_version_that_a_vault_has_locked() -> None:
 @pytest.mark.parametrize("bucket", [BUCKET, VERSIONED])
 def test_emptying_and_deleting_a_bucket_frees_them(bucket) -> None:
     async def remove(node):
-        emptying = Emptying(node.buckets, node.listing, node.objects, node.uploads, bucket)
+        emptying = Emptying(
+            node.catalog, node.buckets, node.listing, node.objects, node.uploads, bucket
+        )
         position = EmptyingPosition(Phase.UPLOADS)
         while position is not None:
             position = await emptying.step(position)

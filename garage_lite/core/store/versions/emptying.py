@@ -18,6 +18,7 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.buckets import Buckets
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
@@ -91,10 +92,16 @@ class Emptying:
     """Runs steps, and adds up what they did in `report`."""
 
     def __init__(
-        self, buckets: Buckets, listing: Listing, objects: Objects, uploads: Uploads, bucket: Bucket
+        self,
+        catalog: CatalogCache,
+        buckets: Buckets,
+        listing: Listing,
+        objects: Objects,
+        uploads: Uploads,
+        bucket: Bucket,
     ) -> None:
         self._listing, self._objects, self._uploads = listing, objects, uploads
-        self._buckets, self._bucket = buckets, bucket
+        self._catalog, self._buckets, self._bucket = catalog, buckets, bucket
         self.report = EmptyingReport()
 
     async def step(self, at: EmptyingPosition, extent: Extent = "all") -> EmptyingPosition | None:
@@ -136,6 +143,7 @@ class Emptying:
     async def _remove(self, entries: Sequence[VersionEntry], extent: Extent) -> None:
         if not entries:
             return
+        self._bucket = await self._catalog.confirmed_bucket(self._bucket.id)
         wanted = [self._deletion(entry, extent) for entry in entries]
         results = await self._objects.delete_many(self._bucket, wanted)
         for entry, result in zip(entries, results, strict=True):

@@ -336,6 +336,7 @@ class Run:
         record, left = self.record, [each for each in group if each.key not in outcomes]
         is_repeat = record.was_interrupted or self.waiting is not None
         failure: GarageLiteError | None = None
+        await self._catalog.confirmed_bucket(self._request.source)  # `_hold_place` may have waited.
         for entry, outcome in zip(
             left, await self.task.act(left, is_repeat=is_repeat), strict=True
         ):

@@ -367,10 +367,11 @@ class FileRestoreJob(BucketJob):
                 raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
         if saved.meta.needs_customer_key:
             raise Unreadable(_SSE_C)
+        bucket = await services.catalog.confirmed_bucket(self.bucket)
         chunks = (await source.read(entry, False, None)).chunks
         assert isinstance(chunks, AsyncGenerator)
         request = PutRequest(
-            services.catalog.bucket_by_id(self.bucket),
+            bucket,
             key,
             _BackupBody(saved, chunks, partial(self._note_read, key)),
             saved.headers,

@@ -160,9 +160,9 @@ class LocalDestination:
     def _is_imported(self, version: ObjectVersion) -> bool:
         return bool(version.attributes.get(IMPORTED) == self._target.source_id)
 
-    def _bucket(self) -> Bucket:
+    async def _bucket(self) -> Bucket:
         with local_errors():
-            bucket = self._catalog.bucket_by_id(self._bucket_id)
+            bucket = await self._catalog.confirmed_bucket(self._bucket_id)
         if self._options.versions and bucket.versioning.value != Versioning.ENABLED:
             raise FatalError("Versioning was suspended here during the import.")
         return bucket
@@ -216,7 +216,7 @@ class LocalDestination:
 
     async def _check_null_version(self, key: str) -> None:
         """While versioning is suspended, a write destroys the null version even if it is old."""
-        if self._bucket().versioning.value == Versioning.SUSPENDED:
+        if (await self._locally(self._bucket)).versioning.value == Versioning.SUSPENDED:
             null = await self._version(key, NULL_VERSION_ID)
             if null is not None and null.has_data and not self._is_imported(null):
                 raise ObjectConflict(CONFLICT)
@@ -235,7 +235,7 @@ class LocalDestination:
             guard = WriteCondition(None if current else ANY, if_version=current)
             writer = VersionWriter(self._target, source, entry, transfer)
             try:
-                current = await writer.write(self._bucket(), guard)
+                current = await writer.write(await self._locally(self._bucket), guard)
                 size, was_unreachable = size + entry.size, False
             except ObjectChanged:
                 raise
@@ -261,7 +261,7 @@ class LocalDestination:
         async def remove() -> None:
             try:
                 await self._target.objects.delete(
-                    self._bucket(), entry.key.encode(), entry.version_id
+                    await self._bucket(), entry.key.encode(), entry.version_id
                 )
             except errors.ObjectLocked:
                 transfer.note("A version is here twice, because its earlier copy is locked.")
@@ -279,8 +279,8 @@ class LocalDestination:
         if version is None or not self._is_imported(version):
             return False
         headers = await headers_of(source, entry, transfer)
-        bucket, objects = self._bucket(), self._target.objects
         details = await transfer.retry(lambda: source.details(entry, headers))
+        bucket, objects = await self._locally(self._bucket), self._target.objects
         new_tags, (retention, legal_hold) = storable(details, bucket, transfer)
         place, lock = (here.key.encode(), version.version_id), lock_of(version.attributes)
         steps: list[Callable[[], Awaitable[object]]] = []

@@ -204,7 +204,7 @@ class FileDestination(LocalDestination):
         async def put() -> None:
             async with aclosing(open_body()) as body:
                 request = PutRequest(
-                    self._bucket(),
+                    await self._bucket(),
                     key,
                     body,
                     (("content-type", media_type(None, key)), (FILE_DATE_HEADER, date)),

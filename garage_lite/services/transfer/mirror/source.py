@@ -68,7 +68,7 @@ class LocalSource:
             with _local_errors():
                 page = await Listing(self._tables).objects(self._bucket, after=after)
                 changed_ms = await self._change_times(page.entries)
-                self._catalog.bucket_by_id(self._bucket)
+                await self._catalog.confirmed_bucket(self._bucket)
             for each in page.entries:
                 etag = etag_text(each.etag, each.parts)
                 yield [Entry(each.key.decode(), each.size, etag, changed_ms[each.key])]
@@ -96,7 +96,7 @@ class LocalSource:
                 version = await self._objects.head(self._bucket, key.encode("utf-8", "replace"))
             except errors.NoSuchKey:
                 version = None
-            self._catalog.bucket_by_id(self._bucket)
+            await self._catalog.confirmed_bucket(self._bucket)
         return version
 
     async def lookup(self, key: str) -> History:

@@ -103,8 +103,8 @@ async def empty_some(
     context: AdminContext, bucket: Bucket, after: str | None, extent: Extent
 ) -> EmptyBucketResponse:
     marker, phase = parse_cursor(after, "|".join(Phase))
-    listing = Listing(context.storage.tables)
-    emptying = Emptying(context.buckets, listing, Objects(context.storage), context.uploads, bucket)
+    listing, objects = Listing(context.storage.tables), Objects(context.storage)
+    emptying = Emptying(context.catalog, context.buckets, listing, objects, context.uploads, bucket)
     at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
     steps, until_us = 0, context.clock.monotonic_us() + EMPTYING_US
     while at is not None and steps < EMPTYING_STEPS_MAX:
