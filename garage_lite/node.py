@@ -60,7 +60,7 @@ from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import DataDirError
+from garage_lite.core.errors import DataDirError, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.health.file_systems import FileSystemWarning
@@ -101,7 +101,12 @@ from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.future_dates import FutureDateWorker
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.index_build import start_index_build
-from garage_lite.core.workers.lifecycle import LifecycleWorker
+from garage_lite.core.workers.lifecycle import (
+    RESTORED_FACT,
+    STATE_AFTER_RESTORE,
+    LifecycleWorker,
+    has_rules,
+)
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.snapshots import SnapshotWorker
@@ -280,6 +285,7 @@ async def _start_services(
     budget = MemoryBudget(config.block_ram_buffer_max)
     options = _store_options(config)
     catalog = await CatalogCache.load(tables)
+    await _pause_restored_rules(marks, catalog, state)
     keyring = _start_keyring(stop, config, platform, catalog, sync, features)
     storage = Storage(
         tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
@@ -509,6 +515,16 @@ def _store_options(config: Config) -> StoreOptions:
     )
 
 
+async def _pause_restored_rules(
+    marks: HighWaterMarks, catalog: CatalogCache, state: NodeState
+) -> None:
+    if marks.older is not None and any(map(has_rules, catalog.buckets())):
+        try:
+            await state.set_together(STATE_AFTER_RESTORE, control=True)
+        except NodeError as error:  # The node must start, and the loss pauses the rules too.
+            log.warning("The pause of lifecycle rules can't be saved: %s", error)
+
+
 def _add_timed_workers(
     workers: Workers,
     config: Config,
@@ -534,6 +550,11 @@ def _add_timed_workers(
     worker = LifecycleWorker(
         store, catalog, state, calendar, platform.clock, platform.cluster_time_us or own_time_us
     )
+    if platform.cluster is not None and isinstance(mesh := platform.cluster.peers, Mesh):
+        mesh.publish_fact(RESTORED_FACT, worker.waits_after_restore)
+        worker.peer_waits_after_restore = lambda: any(
+            mesh.facts_of(node).get(RESTORED_FACT) is True for node in mesh.connected()
+        )
     workers.runner.add(worker, paused_while=workers.losses.tracker.is_any_in_doubt)
     workers.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     schedules = workers.scrub.correct_due_time, workers.snapshot_hold.correct_end

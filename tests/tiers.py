@@ -193,6 +193,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_many_removals.py",
         "tests/sim/cases/test_mixed_versions.py",
         "tests/sim/cases/test_pipelined_commit.py",
+        "tests/sim/cases/test_restored_rules.py",
         "tests/sim/cases/test_round_trips.py",
         "tests/sim/cases/test_vault_clocks.py",
         "tests/sim/cases/test_versioning_change.py",

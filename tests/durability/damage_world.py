@@ -140,10 +140,10 @@ class Machine(SimNode):
     async def troubles(self) -> set[str]:
         """Return the kinds of problems and notices, and the actions that `troubles` advises.
 
-        The pause that `pass_time` causes is left out, so that it can't stand in for a report.
+        Pauses of lifecycle rules are left out, so that they can't stand in for a report.
         """
         found = await self.run(lambda _: list_problems.run(self.admin, {}))
-        problems = [each for each in found["troubles"] if each["kind"] != "lifecycle_paused"]
+        problems = [each for each in found["troubles"] if "lifecycle_" not in each["kind"]]
         kinds = {each["kind"] for each in (*problems, *found["notices"])}
         return kinds | {action["name"] for each in problems for action in each["actions"]}
 

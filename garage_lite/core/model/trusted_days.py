@@ -5,6 +5,9 @@ been switched off for a year. It therefore trusts the days after a gap only once
 while without the clock going back, which gives the owner time to notice. Each gap has its own wait,
 so a node that is rarely on still advances.
 
+A restore may bring back rules that the owner had changed. It is stored as a gap before which no day
+is trusted, so it has the same wait, also in releases that know only gaps.
+
     row = [1, [[first day, last day, running time at which they are trusted (ms)], ...]]
 """
 
@@ -24,6 +27,9 @@ saving time, of skewed peers joining and leaving, and of NTP corrections."""
 DAYS_MISSED_MAX: Final = 7
 """A node that starts at most this many days after a trusted day trusts its clock."""
 SPANS_MAX: Final = 64
+_RESTORE_DAY: Final = NEVER + DAYS_MISSED_MAX + 1
+RESTORED_ROW: Final = encode(TAG, [[[_RESTORE_DAY, _RESTORE_DAY, 1 << 62]]])
+"""The row after a restore, for a `last_run_day` of NEVER. `observe` starts its wait."""
 
 
 class TrustedDays:
@@ -48,6 +54,10 @@ class TrustedDays:
         return len(self._spans) > 1
 
     @property
+    def waits_after_restore(self) -> bool:
+        return self.is_paused and self.day == NEVER
+
+    @property
     def has_long_gap(self) -> bool:
         """Whether the pause outlasts a restart."""
         return any(b[0] > a[1] + DAYS_MISSED_MAX for a, b in pairwise(self._spans))
@@ -55,6 +65,8 @@ class TrustedDays:
     def observe(self, day: int, step_us: int | None, running_ms: Callable[[], int]) -> None:
         """Note the clock's day. `step_us` is how far it has stepped ahead since the last call, or
         None after a start. The running time is read only during a pause."""
+        if self.waits_after_restore:
+            day = max(day, _RESTORE_DAY)  # A board that boots in 1970 must not end the wait.
         before = len(self._spans)
         spans = self._spans = [self._spans[0], *(one for one in self._spans[1:] if one[0] <= day)]
         last = spans[-1][1]
@@ -65,6 +77,8 @@ class TrustedDays:
             spans[SPANS_MAX - 1 :] = []
             spans.append([day, day, running_ms() + self._wait_ms])
         spans[-1][1] = day
+        if self.waits_after_restore and len(spans) > 2:
+            spans[1][2] = spans[2][2]  # The wait ends when the first day after it is trusted.
         for one in spans[1:]:
             one[2] = min(one[2], running_ms() + self._wait_ms)  # Its record may have been lost.
         while self.is_paused and spans[1][2] <= running_ms():

@@ -6,14 +6,15 @@ after a restart, and is throttled. It waits while too few nodes confirm the rule
 Expiration deletes data based on the time, so the clock is not trusted blindly. The worker uses the
 median of the nodes' clocks. After a jump or a long gap, it applies the rules as of the last trusted
 day, until the node has run for a day (core/model/trusted_days.py). Buckets with Object Lock do not
-rely on this (see lifecycle_scan.py).
+rely on this (see lifecycle_scan.py). After a restore, no rule applies for the same time. Peers
+wait too, because they may have received their rules from the restored node.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -28,7 +29,7 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import Calendar
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.rowkeys import Table, in_bucket
-from garage_lite.core.model.trusted_days import DAYS_MISSED_MAX, NEVER, TrustedDays
+from garage_lite.core.model.trusted_days import DAYS_MISSED_MAX, NEVER, RESTORED_ROW, TrustedDays
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -53,6 +54,8 @@ _GAP_ROW: Final = "lifecycle gap"
 _FUTURE_ROW: Final = "future writes"
 _DAYS_ROW: Final = "lifecycle days"
 """`TrustedDays`, while the clock is too far ahead of the last run to be trusted after a start."""
+STATE_AFTER_RESTORE: Final[Mapping[str, bytes | None]] = {_ROW: None, _DAYS_ROW: RESTORED_ROW}
+RESTORED_FACT: Final = "restoredRules"
 
 
 class LifecycleRun(NamedTuple):
@@ -114,6 +117,7 @@ class LifecycleWorker:
         """Why the rules could not be confirmed at the last step."""
         self._checkpoint_us = 0
         self._record_us = 0
+        self.peer_waits_after_restore: Callable[[], bool] = bool
 
     async def work(self) -> StepResult:
         await self._record_time()
@@ -128,6 +132,8 @@ class LifecycleWorker:
             self._unconfirmed = error.message
             return IDLE
         self._unconfirmed, start_us = None, self._monotonic_us()
+        if self.peer_waits_after_restore():
+            return IDLE
         if not await self._advance(now_ms):
             await self._checkpoint(self._run._replace(running=False, bucket=b"", row=b""))
             self._left = self._scan = None
@@ -138,7 +144,7 @@ class LifecycleWorker:
         return StepResult(WorkerState.THROTTLED, self._pace.rest_us(end_us - start_us, TRANQUILITY))
 
     async def _trusted_ms(self) -> int | None:
-        """Return the time as of which the rules apply, or None while the clock is wrong."""
+        """Return the time as of which the rules apply, or None while none may apply."""
         wall_us, before_us, days = self._wall_us(), self._offset_us, self._days
         if wall_us is None:
             self._offset_us = None
@@ -157,21 +163,28 @@ class LifecycleWorker:
         if (row := days.encode() if is_kept else None) != self._days_row:
             await self._rows.set(_DAYS_ROW, row)
             self._days_row = row
+        if days.waits_after_restore:
+            return None
         return self.calendar.start(days.day) if days.is_paused else wall_us // 1000
 
     async def _record_time(self) -> None:
         """Keep the node's running time up to date while a lock or a long pause counts by it."""
         if self._monotonic_us() >= self._record_us:
             self._record_us = self._monotonic_us() + CHECKPOINT_US
-            if self.held_at() or any(map(may_hold_locks, self._catalog.buckets())):
+            is_held = self._days.waits_after_restore or self.held_at()
+            if is_held or any(map(may_hold_locks, self._catalog.buckets())):
                 await self._store.tables.agreed_time.record()
+
+    def waits_after_restore(self) -> bool:
+        """Return whether this node's restore holds up any rule."""
+        return self._days.waits_after_restore and any(map(has_rules, self._catalog.buckets()))
 
     def held_at(self) -> str | None:
         """Return the last trusted date, if a long gap holds up rules that this node applies."""
         is_held = self._days.has_long_gap and any(
             self._bucket(one.id) for one in self._catalog.buckets()
         )
-        return self._date(self._days.day) if is_held else None
+        return self._date(self._days.day) if is_held and not self.waits_after_restore() else None
 
     async def _begin(self, day: int) -> bool:
         if day < self._run.day:  # the clock was ahead during the last run
@@ -243,7 +256,7 @@ class LifecycleWorker:
     def _buckets(self) -> list[BucketId]:
         """Return the buckets with rules that the run has not passed yet, in reverse order."""
         buckets = self._catalog.buckets()
-        wanted = [one.id for one in buckets if _has_rules(one) and one.id >= self._run.bucket]
+        wanted = [one.id for one in buckets if has_rules(one) and one.id >= self._run.bucket]
         return wanted[::-1]
 
     def _bucket(self, bucket_id: BucketId) -> Bucket | None:
@@ -253,7 +266,7 @@ class LifecycleWorker:
         except NoSuchBucket:
             return None
         leads = self._store.tables.is_first_replica(in_bucket(Table.OBJECT, bucket_id))
-        return bucket if leads and _has_rules(bucket) else None
+        return bucket if leads and has_rules(bucket) else None
 
     async def _checkpoint(self, run: LifecycleRun) -> None:
         self._run = run
@@ -282,6 +295,8 @@ class LifecycleWorker:
         return datetime.fromtimestamp(day * self.calendar.day_ms / 1000, UTC).date().isoformat()
 
     def progress(self) -> WorkerProgress:
+        if self._days.waits_after_restore or self.peer_waits_after_restore():
+            return WorkerProgress(freeform=["Paused after a restore"])
         run = self._run
         lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
         if self._days.is_paused:
@@ -295,6 +310,6 @@ class LifecycleWorker:
         return WorkerProgress(progress=f"{part:.2f}%", freeform=lines)
 
 
-def _has_rules(bucket: Bucket) -> bool:
+def has_rules(bucket: Bucket) -> bool:
     document = bucket.lifecycle.value
     return document is not None and any(rule["enabled"] for rule in document["rules"])

@@ -8,6 +8,8 @@ from hypothesis import strategies as st
 from garage_lite.core.model.trusted_days import (
     CLOCK_JUMP_US,
     DAYS_MISSED_MAX,
+    NEVER,
+    RESTORED_ROW,
     SPANS_MAX,
     TrustedDays,
 )
@@ -45,6 +47,18 @@ def test_a_week_a_correction_and_the_past_are_trusted():
     box.days.observe(108, CLOCK_JUMP_US, lambda: 0)
     assert (box.days.day, box.days.is_paused) == (108, False)
     assert box.start(5) == 5 and box.jump(2) == 2 and not box.days.is_paused
+
+
+@given(st.lists(st.sampled_from([0, 99, 100, 101, 5000]), max_size=5))
+def test_no_restart_or_date_shortens_the_wait_after_a_restore(dates):
+    box = Box()
+    box.days = TrustedDays(RESTORED_ROW, NEVER, WAIT)
+    box.start(100)
+    box.run(WAIT - 1)
+    for day in (*dates, 100):
+        box.start(day)
+        assert box.days.waits_after_restore
+    assert box.run(WAIT) == 100 and not box.days.waits_after_restore
 
 
 def test_a_jump_is_followed_by_a_pause():

@@ -317,6 +317,17 @@ async def test_a_run_goes_on_after_a_restart(w: Expiring, monkeypatch: pytest.Mo
     assert (await w.worker.work()).state is WorkerState.IDLE, "once a day"
 
 
+async def test_rules_wait_with_a_restored_peer(w: Expiring) -> None:
+    await w.rules(rule(days=1))
+    await w.fill("k")
+    w.worker.peer_waits_after_restore = lambda: True
+    await w.later(2)
+    assert await w.listed() == ["k"]
+    w.worker.peer_waits_after_restore = lambda: False
+    await w.run()
+    assert await w.listed() == []
+
+
 async def test_nothing_happens_by_a_clock_that_is_not_trusted(w: Expiring) -> None:
     await w.rules(rule(days=1))
     await w.fill("k")

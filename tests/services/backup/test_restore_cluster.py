@@ -321,6 +321,7 @@ def test_a_real_restored_node_invites_a_second_one(tmp_path):
         cluster.start()
         first, second = cluster.nodes
         first.asked("CreateBucket", {"globalAlias": "photos"})
+        first.cli("bucket", "vault", "photos", "--days", "3")
         first.cli("backup", "create", str(folder), timeout=SECONDS_MAX)
         cluster.stop()
         command("backup", "restore", folder, "--into", home, check=True)
@@ -341,3 +342,4 @@ def test_a_real_restored_node_invites_a_second_one(tmp_path):
         cluster.settle()
         assert second.asked("GetClusterLayout")["version"] == 2
         assert second.asked("ListBuckets")[0]["globalAliases"] == ["photos"]
+        assert "Paused after a restore" in str(second.asked("ListWorkers?node=self", {}))

@@ -81,6 +81,7 @@ from garage_lite.core.table.specs import SPECS, SUFFIX_BYTES
 from garage_lite.core.table.triggers import k2v_item_changed
 from garage_lite.core.table.version_history import TOP, has_dependencies
 from garage_lite.core.table.write_batch import WriteBatch
+from garage_lite.core.workers.lifecycle import STATE_AFTER_RESTORE
 from garage_lite.node import METALOG
 from garage_lite.services.backup.contents import LOCAL_TABLES
 from garage_lite.services.backup.generations import need_generations
@@ -164,6 +165,7 @@ class Filling:
             if generation.format1 is None:
                 await self._write_rows(store, replica)
             await self._mark_keys_saved(store)
+            await state.set_together(STATE_AFTER_RESTORE)
             if generation.members or any(table_of(e.first) == Table.NODE for e in self._found.lost):
                 await self._commit(store, {LAYOUT_ROW: None})
                 await self._start_cluster(replica, state)

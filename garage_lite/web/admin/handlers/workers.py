@@ -36,6 +36,12 @@ def _lifecycle_paused(context: AdminContext, is_reported: bool) -> Details:
         yield {"until": date}
 
 
+@finds(ConditionKind("lifecycle_restored", "check_rules", "buckets"))
+def _lifecycle_restored(context: AdminContext, is_reported: bool) -> Details:
+    if (worker := context.services.find(LIFECYCLE)) and worker.waits_after_restore():
+        yield {}
+
+
 @reads(ops.ListWorkers, post=Body.MEMBER, refresh=False)
 async def list_workers(
     context: AdminContext, request: LocalListWorkersRequest
