@@ -553,8 +553,11 @@ def _add_timed_workers(
     if platform.cluster is not None and isinstance(mesh := platform.cluster.peers, Mesh):
         mesh.publish_fact(RESTORED_FACT, worker.waits_after_restore)
         worker.peer_waits_after_restore = lambda: any(
-            mesh.facts_of(node).get(RESTORED_FACT) is True for node in mesh.connected()
+            mesh.facts_of(node).get(RESTORED_FACT) is True
+            for node in mesh.connected()
+            if node not in storage.tables.layout.outdated_peers
         )
+    worker.may_read_old_rows = workers.sync.may_read_old_rows
     workers.runner.add(worker, paused_while=workers.losses.tracker.is_any_in_doubt)
     workers.variables.read_only["lifecycle-last-completed"] = worker.last_completed
     schedules = workers.scrub.correct_due_time, workers.snapshot_hold.correct_end

@@ -118,6 +118,7 @@ class LifecycleWorker:
         self._checkpoint_us = 0
         self._record_us = 0
         self.peer_waits_after_restore: Callable[[], bool] = bool
+        self.may_read_old_rows: Callable[[], bool] = bool
 
     async def work(self) -> StepResult:
         await self._record_time()
@@ -130,6 +131,9 @@ class LifecycleWorker:
             await self._catalog.confirm_rules()
         except Unavailable as error:
             self._unconfirmed = error.message
+            return IDLE
+        if self.may_read_old_rows():
+            self._unconfirmed = "this node has not caught up with them"
             return IDLE
         self._unconfirmed, start_us = None, self._monotonic_us()
         if self.peer_waits_after_restore():

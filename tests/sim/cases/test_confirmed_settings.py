@@ -92,6 +92,27 @@ def test_a_returning_node_applies_the_present_rule(mode, old, new, left):
     play(story, mode=mode)
 
 
+@pytest.mark.parametrize("mode", MODES)
+def test_a_returning_node_keeps_the_files_that_were_restored_meanwhile(mode):
+    async def story(files, cluster):
+        async def restore(node):
+            for entry in (await node.listing.versions(files.id)).entries:
+                if entry.is_marker:
+                    bucket = node.catalog.resolve("files")
+                    await node.objects.delete(bucket, entry.key, entry.version_id)
+
+        await files.keep_for(3)
+        await files.first.stop()
+        await files.other.run(restore)
+        slow = cluster.network.hold(lambda _, endpoint, request: endpoint == "sync/digests")
+        await files.restart_later(5, [files.first])
+        await asyncio.sleep(25)
+        slow.let_go()
+        assert await files.files_left() == {FILES}
+
+    play(story, mode=mode)
+
+
 @pytest.mark.parametrize(("nodes", "mode"), [(2, "consistent"), *((3, mode) for mode in MODES)])
 def test_a_node_that_is_cut_off_waits_without_errors(nodes, mode, caplog):
     async def story(files, cluster):

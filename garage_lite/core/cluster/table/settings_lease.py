@@ -194,6 +194,7 @@ class SettingsLease:
         """Like `fresh`, but ask peers even if the read quorum is one. It raises the same errors."""
         if self._cluster.has_duplicate_id():
             raise RunsTwice
+        self._layout.refuse_if_outdated()
         async with self._confirming:
             until_us = self._expiry(self._layout.lookup.catalog_strict_sets())
             if not self._layout.single_node and self._clock.monotonic_us() >= until_us:

@@ -194,6 +194,12 @@ class AntiEntropyWorker:
             if peer in lookup.nodes
         )
 
+    def may_read_old_rows(self) -> bool:
+        """Return whether reads ask one replica, and this one has yet to catch up with a peer."""
+        lookup = self._layout.lookup
+        peers = set(self._cluster.peers.connected()).intersection(lookup.nodes)
+        return not lookup.quorums_overlap and not peers <= self.merged_us.keys()
+
     def awaits_references(self) -> bool:
         """Return whether this round is about to sync a shard of block references for the first
         time."""
