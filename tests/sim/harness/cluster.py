@@ -130,8 +130,7 @@ class SimNode:
     @property
     def is_outdated(self) -> bool:
         """Whether the node runs, but serves nothing because it was removed before its handover."""
-        handover = self.running and getattr(self.running.layout, "handover", None)
-        return bool(handover and handover.is_outdated)
+        return self.running is not None and self.running.layout.handover.is_outdated
 
     async def start(self) -> None:
         """Start the node on the current contents of the disk. Startup errors propagate."""
