@@ -220,6 +220,7 @@ async def _serve(
         await stopping.wait()
         log.info("Stopping")
         notifier.stopping()
+    await console.flush()
 
 
 async def _open_console(

@@ -199,6 +199,7 @@ async def _serve(
             await stopping.wait()
             log.info("Stopping")
             notifier.stopping()
+        await console.flush()
     log.info("Stopped")
     return stopping.status
 

@@ -302,6 +302,12 @@ class NodeAccount:
         if self._sessions.end(is_ended):
             self._store_later()
 
+    async def flush(self) -> None:
+        """Wait for the background writes, and repeat a failed one once. Errors are logged."""
+        await self._session_writes.wait()
+        if self._sessions.needs_saving:
+            await self._store_or_warn()
+
     def _store_later(self) -> None:
         if len(self._session_writes) < _SESSION_WRITES_MAX:
             self._sessions.needs_saving = False

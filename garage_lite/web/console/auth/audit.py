@@ -120,6 +120,12 @@ class AuditLog:
         if self._saving is None or self._saving.done():
             self._saving = asyncio.create_task(self._save())
 
+    async def flush(self) -> None:
+        """Wait for the background write, and repeat a failed one once. Errors are logged."""
+        if self._saving is not None:
+            await self._saving
+        await self._save()
+
     def _drop_one(self) -> None:
         """Drop the oldest entry of the account that has most, so that nobody can push out the
         entries of the others."""
@@ -135,6 +141,7 @@ class AuditLog:
                 await asyncio.to_thread(self._write, content)
             except OSError as error:
                 log.warning("The audit log can't be written: %s", error)
+                self._unsaved = True
                 return
 
     def _encoded(self) -> bytes:

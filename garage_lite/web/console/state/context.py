@@ -196,6 +196,13 @@ class Console:
             self.node, accounts = None, node.admin.catalog.accounts()
             self.last_administrators = {each.id: each for each in accounts if each.is_admin}
 
+    async def flush(self) -> None:
+        """Finish writing the console's files, after the listeners and the node have stopped.
+
+        If the disk hangs, the deadline of `ShutdownEvent` ends the process.
+        """
+        await asyncio.gather(self.account.flush(), self.audit.flush())
+
     def _discard_ended_sessions(self) -> None:
         """Remove the sessions that a change of their account has ended. They would otherwise work
         again after an earlier state of the account is restored from a backup or a snapshot."""
