@@ -28,6 +28,7 @@ from garage_lite.core.model.rowkeys import (
     timestamp_of,
 )
 from garage_lite.core.table import version_history
+from garage_lite.core.table.cas import rewritten_timestamp
 from garage_lite.core.table.file_index import COMPLETE, IndexChanges
 from garage_lite.core.table.schema import Change, Removal, Update
 from garage_lite.core.table.version_history import (
@@ -61,50 +62,59 @@ def put(new: ObjectVersion) -> list[Change]:
 
 
 @st.composite
+def writes(draw: st.DrawFn, number: int) -> list[ObjectVersion]:
+    """Draw the rows of one write, as commit.py, delete.py and rename_plan.py make them.
+
+    Pruning relies on these properties of the writers, and is wrong for other histories:
+
+    - A version supersedes others exactly if it is a null version. Both follow from the bucket's
+      versioning, and neither changes afterwards.
+    - A version replaces only its own first attempt, which a change of the versioning has stopped.
+      Only null versions are stopped, and only once, so replacements form no chains.
+    - Versioning is never switched off again, so no replacement has `Supersedes.ALL`.
+
+    A writer replaces an attempt only if no replica has stored it (`was_stored`). The first release
+    did not check that, so the attempt may arrive too. It is left out if its replacement supersedes
+    nothing, because only other replicas can restore what the attempt has removed.
+    """
+    kind = draw(st.sampled_from([*[VersionKind.INLINE] * 2, VersionKind.DELETE_MARKER]))
+    supersedes = draw(st.sampled_from([*[Supersedes.NONE] * 2, *Supersedes]))
+    size = number if kind is VersionKind.INLINE else 0
+    first = version(number, kind=kind, size=size, null=bool(supersedes), supersedes=supersedes)
+    if not first.null or draw(st.booleans()):
+        return [first]
+    supersedes = draw(st.sampled_from([Supersedes.NONE, Supersedes.NULL]))
+    second = first._replace(
+        timestamp=rewritten_timestamp(first.timestamp),
+        null=bool(supersedes),
+        supersedes=supersedes,
+        replaces=first.timestamp,
+    )
+    return [first, second] if second.null and draw(st.booleans()) else [second]
+
+
+@st.composite
 def arrivals(draw: st.DrawFn) -> list[ObjectVersion]:
     """Draw the versions of one key in the order in which a replica receives them.
 
-    Some versions arrive twice, and one of the copies lacks later updates. Only other replicas can
-    restore what a replaced version has already removed, so here a replacement supersedes at least
-    as much as the version that it replaces.
+    Some versions arrive twice, and one of the copies may lack the removal.
     """
-    made: list[ObjectVersion] = []
-    for number in range(1, draw(st.integers(2, 12))):
-        null = draw(st.sampled_from([False, False, True]))
-        floors = [Supersedes.NONE] * 4 + [
-            Supersedes.NULL,
-            Supersedes.NULL if null else Supersedes.NONE,
-            Supersedes.ALL,
-        ]
-        replaced = draw(st.sampled_from([*[None] * 6, *made[-4:]]))
-        floor = draw(st.sampled_from(floors))
-        made.append(
-            version(
-                number,
-                kind=draw(
-                    st.sampled_from(
-                        [VersionKind.INLINE, VersionKind.INLINE, VersionKind.DELETE_MARKER]
-                    )
-                ),
-                size=number,
-                null=null,
-                removed=draw(st.integers(0, 3)) == 0,
-                supersedes=max(floor, replaced.supersedes if replaced else Supersedes.NONE),
-                replaces=replaced.timestamp if replaced else None,
-            )
-        )
-    made = [v._replace(size=0) if not v.has_data else v for v in made]
+    made = [
+        v._replace(removed=draw(st.integers(0, 3)) == 0)
+        for number in range(1, draw(st.integers(2, 12)))
+        for v in draw(writes(number))
+    ]
     early = [
-        v._replace(
-            removed=draw(st.booleans()) and v.removed,
-            supersedes=v.supersedes if v.replaces else Supersedes.NONE,
-        )
-        for v in made
-        if draw(st.booleans())
+        v._replace(removed=draw(st.booleans()) and v.removed) for v in made if draw(st.booleans())
     ]
     if draw(st.booleans()):
         return [*draw(st.permutations(early)), *draw(st.permutations(made))]
     return draw(st.permutations([*early, *made]))
+
+
+def visible(current: ObjectVersion | None) -> VersionTimestamp | None:
+    """Clients cannot tell a key with a tombstone from a key without versions."""
+    return None if current is None or current.is_tombstone else current.timestamp
 
 
 def counted(alive: Sequence[ObjectVersion]) -> Counters:
@@ -124,7 +134,7 @@ def check(view: DictView, ever: dict[VersionTimestamp, ObjectVersion]) -> None:
         inline_row(BUCKET, v.id) for v in alive if v.kind is VersionKind.INLINE
     }
     current = newest_live_version(rows_that_decide(view, PREFIX))
-    assert (current and current.timestamp) == (alive[0].timestamp if alive else None)
+    assert visible(current) == visible(alive[0] if alive else None)
     for one in everything:
         text = one.timestamp.text
         found = live_version_by_id(
@@ -156,7 +166,11 @@ def test_every_order_ends_as_the_plain_definition_says(
         removed = [key for key, value in view.of(Table.OBJECT).items() if gone(key, value)]
         forgotten = data.draw(st.permutations(removed))
         for at in range(0, len(forgotten), at_once):
-            view.apply([Removal(key) for key in forgotten[at : at + at_once]])
+            keys = forgotten[at : at + at_once]
+            if data.draw(st.booleans(), label="marked as aborted first"):
+                view.apply([as_aborted(key, view.rows[key]) for key in keys if key in view.rows])
+                check(view, ever)
+            view.apply([Removal(key) for key in keys])
             check(view, ever)
 
 
@@ -184,6 +198,12 @@ def test_the_file_index_is_always_as_a_build_would_make_it(met, top, at_once, ha
 
 def gone(key: bytes, value: bytes) -> bool:
     return ObjectVersion.decode(timestamp_of(key), value).removed
+
+
+def as_aborted(key: bytes, value: bytes) -> Update:
+    return Update(
+        key, ObjectVersion.decode(timestamp_of(key), value)._replace(aborted=True).encode()
+    )
 
 
 MANY = 100_000
