@@ -6,6 +6,7 @@ own: its own network interface, the host name of a flashed image, and an empty d
 
 from __future__ import annotations
 
+import os
 import random
 import re
 import shlex
@@ -47,7 +48,7 @@ def t(key: str, **values: object) -> str:
 
 
 class Box:
-    """An appliance whose disk is lost when its process ends."""
+    """An appliance whose disk is lost when its process ends, except in `restart`."""
 
     def __init__(self, machine: Machine, log: Path, clock_prefix: Sequence[str] = ()) -> None:
         self.machine, self._log = machine, log
@@ -56,8 +57,28 @@ class Box:
 
     def switch_on(self) -> None:
         isolated = ("unshare", "--mount", "--uts", "sh", "-c", _OWN_MACHINE, "sh")
-        command = (*self.machine.prefix, *isolated, *self._program, "appliance")
-        with self._log.open("wb") as log:
+        self._log.write_bytes(b"")
+        self._start(isolated)
+
+    def restart(self) -> None:
+        """Stop cleanly, and wait until the node runs again. Open files keep the namespaces."""
+        spaces, ready = Path(f"/proc/{self._process.pid}/ns"), "is ready, node"
+        own, starts = f"/proc/{os.getpid()}/fd", self.log().count(ready)
+        with (spaces / "mnt").open() as mounts, (spaces / "uts").open() as name:
+            self._process.terminate()
+            assert self._process.wait(SLOW_MS / 1000) == 0, self.log()
+            options = f"--mount={own}/{mounts.fileno()}", f"--uts={own}/{name.fileno()}"
+            self._start(("nsenter", *options))
+            until(
+                lambda: self.log().count(ready) > starts,
+                SLOW_MS / 1000,
+                process=self._process,
+                log=self.log,
+            )
+
+    def _start(self, within: Sequence[str]) -> None:
+        command = (*self.machine.prefix, *within, *self._program, "appliance")
+        with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
@@ -75,10 +96,14 @@ class Box:
     def log(self) -> str:
         return self._log.read_text()
 
+    @property
+    def disk(self) -> Path:
+        """The running box's /var/lib."""
+        return Path(f"/proc/{self._process.pid}/root/var/lib")
+
     def holds(self, text: str | bytes) -> bool:
         """Return whether a file on the running box's disk has this text."""
-        disk = Path(f"/proc/{self._process.pid}/root/var/lib")
-        return subprocess.run(["grep", "-rqaF", text, f"{disk}/"]).returncode == 0
+        return subprocess.run(["grep", "-rqaF", text, f"{self.disk}/"]).returncode == 0
 
     def setup_code(self) -> str:
         log, code = self.log, re.compile(r"Setup code: (\w{4}-\w{4})")

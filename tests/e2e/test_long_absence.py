@@ -1,7 +1,8 @@
 """Tests three homes, set up as the guide says, of which one has no internet for a month.
 
 Each box is behind a router with NAT. Two routers open a port. The third box, which no other can
-dial, is the one that is cut off.
+dial, is the one that is cut off. It is also the first replica, which applies the lifecycle rules.
+While it is away, the owner changes files, lengthens the bin's period and reuses deleted names.
 """
 
 from __future__ import annotations
@@ -15,10 +16,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from urllib.parse import urlencode
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
+from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.net.rpc.identity import key_from_seed, restore_node_key
 from tests.clients.pages import ACCESS_KEY, SECRET_KEY, shown
 from tests.cluster.home_router import homes_with_routers
 from tests.cluster.shared_clock import SharedClock
@@ -48,6 +52,16 @@ DAYS = (15, 31, 33)
 WORKER_SECONDS = 65
 """The tombstone workers look once a minute, and show no sign of it if they collect nothing."""
 CHANGED, ADDED = "__init__.py", "added/0.bin"
+SHORT_BIN_DAYS, LONG_BIN_DAYS = 3, 365
+RESTART_DAY = 6
+"""Lifecycle rules ignore a jump of the clock, but not a gap of up to a week before a start. The
+absent box restarts on this day, so that the short period has ended for it."""
+LOWEST_KEY = key_from_seed((36).to_bytes(32))
+"""Its id begins with 00001f. Of three boxes, the one with the lowest id is the first replica."""
+FETCH = """async ([method, url, body]) => {
+    const response = await fetch(url, { method, body, headers: { "X-Garage-Lite": "1" } });
+    return [response.status, await response.text()];
+}"""
 
 
 class Home:
@@ -82,13 +96,31 @@ class Home:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    def ask(self, operation, **request):
+        return json.loads(self.cli("json-api", operation, json.dumps(request)))
+
+    def ask_itself(self, operation):
+        (answer,) = self.ask(operation, node="self", body={})["success"].values()
+        return answer
+
+    def ask_console(self, method, path, body=None, **query):
+        """Send a request from the page that `open_overview` has opened."""
+        status, text = self.page.evaluate(FETCH, [method, f"{path}?{urlencode(query)}", body])
+        assert status == 200, text
+        return json.loads(text)
+
+    def bucket_id(self, bucket):
+        return self.ask("GetBucketInfo", globalAlias=bucket)["id"]
+
+    def last_lifecycle_run(self):
+        return self.ask_itself("GetWorkerVariable")["lifecycle-last-completed"]
+
     def troubles(self):
         """Leave out the warnings on stderr, which are about the test's disks in memory."""
         return self.box.run("troubles").stdout
 
     def collected_tombstones(self):
-        answer = json.loads(self.cli("json-api", "ListWorkers", '{"node": "self", "body": {}}'))
-        (workers,) = answer["success"].values()
+        workers = self.ask_itself("ListWorkers")
         (worker,) = (each for each in workers if each["name"] == "Tombstone worker")
         return int(worker["freeform"][0].split()[0])
 
@@ -120,7 +152,7 @@ def make_reachable(page):
     press(dialog, "close")
 
 
-def join(host, guest):
+def join(host, guest, node_key=None):
     open_panel(host.page, "nodes")
     press(host.page, "invite.button")
     invitation = host.page.locator("dialog code").inner_text()
@@ -131,6 +163,9 @@ def join(host, guest):
     page.get_by_label(t("storage.more")).check()
     press(page, "setup.next")
     page.get_by_role("radio", name=t("cluster.join")).check()
+    if node_key:
+        metadata = guest.box.disk / "garage-lite" / "storage" / "meta"
+        restore_node_key(LocalFiles(), str(metadata), node_key.secret)
     type_into(page, "cluster.string", invitation)
     press(page, "setup.next")
     type_into(page, "place.zone", guest.name)
@@ -165,11 +200,22 @@ def make_folders(folder):
     (folder / "files" / "video.bin").write_bytes(random.Random(1).randbytes(40 * 10**6))
 
 
-def change_folder(folder):
-    """Delete a fifth of the files in subfolders, change some files, and add others."""
-    files = sorted(path for path in folder.glob("*/**/*") if path.is_file())
-    for path in files[::5]:
+def files_in_subfolders(folder):
+    return sorted(path for path in folder.glob("*/**/*") if path.is_file())
+
+
+def delete_files(folder, every):
+    """Return the content of the deleted files by name."""
+    deleted = {}
+    for path in files_in_subfolders(folder)[::every]:
+        deleted[str(path.relative_to(folder))] = path.read_bytes()
         path.unlink()
+    return deleted
+
+
+def change_folder(folder):
+    """Change some files, and add others."""
+    files = files_in_subfolders(folder)
     for path in (folder / CHANGED, *folder.glob("*.bin"), *files[1::20]):
         path.write_bytes(b"changed\n" + path.read_bytes())
     (folder / "added").mkdir()
@@ -181,6 +227,56 @@ def change_folder(folder):
 def sync(home, folder):
     for bucket in BUCKETS:
         home.rclone("sync", folder / bucket, f"garage:{bucket}")
+
+
+def set_bin_days(home, days):
+    bucket = home.ask("GetBucketInfo", globalAlias="files")
+    (rule,) = bucket["lifecycleRules"]
+    rule["NoncurrentVersionExpiration"]["NoncurrentDays"] = days
+    home.ask("UpdateBucket", id=bucket["id"], body={"lifecycleRules": [rule]})
+
+
+def bin_days(home):
+    (rule,) = home.ask("GetBucketInfo", globalAlias="files")["lifecycleRules"]
+    return rule["NoncurrentVersionExpiration"]["NoncurrentDays"]
+
+
+def reuse_names(home, folder, deleted):
+    """Take names out of `deleted`, and give them to uploads and renamed files in the console."""
+    route = f"/api/objects/{home.bucket_id(folder.name)}"
+    for number in range(1, 6):
+        name, text = deleted.popitem()[0], "new\n" * 10**number
+        home.ask_console("PUT", f"{route}/content", text, key=name, replaces="")
+        (folder / name).write_text(text)
+        item = {"from": f"added/{number}.bin", "to": deleted.popitem()[0]}
+        moved = home.ask_console("POST", f"{route}/move", json.dumps({"items": [item]}))
+        assert (moved["files"], moved["problems"]) == (1, [])
+        (folder / item["from"]).rename(folder / item["to"])
+
+
+def read_bin(home, route):
+    """Return the last version of each deleted file, without the former names of renamed ones."""
+    versions, after = {}, ""
+    while after is not None:
+        page = home.ask_console("GET", f"{route}/deleted", after=after)
+        versions |= {each["key"]: each["version"] for each in page["objects"] if not each["moved"]}
+        after = page["next"]
+    return versions
+
+
+def check_bin(homes, folder, deleted):
+    """Every box lists all deleted files, and the last one restores them with their content."""
+    last = homes[-1]
+    route = f"/api/objects/{last.bucket_id('files')}"
+    for home in homes:
+        assert bin_days(home) == LONG_BIN_DAYS
+        versions = read_bin(home, route)
+        assert versions.keys() == deleted.keys(), f"{len(versions)} of {len(deleted)} in the bin"
+    for name, content in deleted.items():
+        wanted = json.dumps({"key": name, "version": versions[name]})
+        assert last.ask_console("POST", f"{route}/deleted/restore", wanted)["restored"]
+        (folder / name).write_bytes(content)
+    last.rclone("check", "--download", folder, "garage:files")
 
 
 def see_the_absence(running, away):
@@ -256,7 +352,8 @@ def test_a_box_returns_after_a_month_without_internet(tmp_path, monkeypatch):
         make_reachable(anna.page)
         join(anna, ben)
         make_reachable(ben.page)
-        join(anna, cleo)
+        join(anna, cleo, LOWEST_KEY)
+        assert min(homes, key=lambda home: home.cli("node", "id", "-q")) is cleo
         for home in homes:
             open_panel(home.page, "overview")
             working = home.page.get_by_role("heading", name=t("health.good"))
@@ -265,26 +362,41 @@ def test_a_box_returns_after_a_month_without_internet(tmp_path, monkeypatch):
             home.configure_rclone(access_key, secret_key)
         anna.cli("bucket", "create", "plain")
         anna.cli("bucket", "allow", "--read", "--write", "plain", "--key", access_key)
+        set_bin_days(anna, SHORT_BIN_DAYS)
+        until(lambda: bin_days(cleo) == SHORT_BIN_DAYS)
         make_folders(folder)
+        sync(cleo, folder)
+        # A box looks for expired files in its own rows, so the bin must have some before the cut.
+        deleted = {bucket: delete_files(folder / bucket, every=30) for bucket in BUCKETS}
         sync(cleo, folder)
         see_nothing_wrong(homes)
 
         cleo.router.cut()
         for bucket in BUCKETS:
+            deleted[bucket] |= delete_files(folder / bucket, every=5)
             change_folder(folder / bucket)
         sync(anna, folder)
+        set_bin_days(anna, LONG_BIN_DAYS)
+        clock.move_to(RESTART_DAY)
+        restart_date = time.strftime("%F", time.gmtime(time.time() + clock.ahead_seconds))
+        cleo.box.restart()
         for days in DAYS:
             clock.move_to(days)
             time.sleep(WORKER_SECONDS)
         see_the_absence(running, cleo)
         see_no_advice_to_remove(cleo, running)
+        for bucket in BUCKETS:
+            reuse_names(anna, folder / bucket, deleted[bucket])
 
         reconnect_while_reading(running, cleo, folder)
+        until(lambda: restart_date <= cleo.last_lifecycle_run() != "never", SLOW_MS / 1000, pause=5)
         for home in homes:
             for bucket in BUCKETS:
                 home.rclone("check", "--download", folder / bucket, f"garage:{bucket}")
+        check_bin(homes, folder / "files", deleted["files"])
         see_nothing_wrong(homes, AT_MOST_A_PAUSE)
         for home in homes:
-            lines = home.box.log().lower().splitlines()
+            # A box refuses reads with these words for a moment after any start.
+            lines = home.box.log().replace("still checking or recovering", "").lower().splitlines()
             # Requests are left out, because some of the uploaded files have the word in their name.
             assert not [line for line in lines if "recover" in line and "middleware:" not in line]
