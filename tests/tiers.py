@@ -240,6 +240,9 @@ _SELECTED_WORKLOADS: Final = (
     "power fails during shared puts",
     "ranges differ",
     "a box is away",
+    "rules change during an absence",
+    "a collection is interrupted",
+    "a removed box returns",
 )
 
 _SELECTED_CELLS: Final = (

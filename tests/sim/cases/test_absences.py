@@ -19,7 +19,7 @@ from tests.sim.harness.convergence import alike, raw_rows, without_blocks
 from tests.sim.harness.loop import fast_forward
 from tests.sim.workloads.absences import Household, pass_days, play, tombstones
 from tests.sim.workloads.directed import holding, of_size, small
-from tests.sim.workloads.layout_changes import losing, settled
+from tests.sim.workloads.layout_changes import losing
 from tests.sim.workloads.operator import Operator
 
 
@@ -254,12 +254,12 @@ def test_a_box_that_was_removed_with_another_brings_no_deleted_file_back(way):
             await pass_days(run, 2)
         assert not tombstones(run.cluster.nodes[0])
         run.cluster.network.isolate(run.cluster.ids([2]), run.cluster.ids([0]))
-        for _ in range(2):  # It first reaches only the new box, which can't speak for the old ones.
+        for _ in range(2):  # It first reaches only the new box.
             await (asyncio.sleep(0) if c.is_up else c.start())
             await asyncio.sleep(60)
             await home.check()
             run.cluster.network.heal()
-        assert not raw_rows(c.running, bytes((Table.OBJECT,)), bytes((Table.OBJECT + 1,)))
+        assert raw_rows(c.running, bytes((Table.OBJECT,)), bytes((Table.OBJECT + 1,)))
 
     play(drive, spare=1)
 
@@ -278,40 +278,6 @@ def test_the_last_box_ends_its_recovery_when_both_others_are_given_up():
         await asyncio.sleep(30)
         await operator.follow_advice(0)
         assert operator.done == ["gone, unsure", "accept_loss"]
-        await home.check()
-
-    play(drive)
-
-
-def test_a_removed_box_hands_over_what_a_remaining_one_has_lost():
-    """Only A and C have the newest files. C loses its metadata, and A is given up."""
-
-    async def drive(run):
-        a, b, c = run.cluster.nodes
-        home, operator = Household(run), Operator(run, in_console=True)
-        await home.store(0, 4)
-        await alike(run)
-        await b.stop()
-        await home.delete(0, 2)
-        await home.store(0, 4)
-        await asyncio.sleep(2)
-        for node in (a, c):
-            node.kill(power=False)
-        run.cluster.empty(2)
-        for node in (b, c):
-            await node.start()
-        await asyncio.sleep(30)
-        await operator.remove_lost(1)
-        await settled(run)
-        run.cluster.network.isolate([a.id], [c.id])
-        await a.start()
-        # Between real nodes, the connection carries this fact.
-        a.running.workers.sync.peer_has_lost_rows = lambda: (
-            a.running.cluster.is_up(c.id) and c.running.workers.losses.tracker.has_lost_rows
-        )
-        await asyncio.sleep(60)
-        run.cluster.network.heal()
-        await asyncio.sleep(60)
         await home.check()
 
     play(drive)

@@ -168,8 +168,7 @@ def test_rules_do_not_wait_for_a_node_that_was_removed():
         await asyncio.sleep(15)
         await files.other.stop()
         await cluster.change_layout(files.first.number, [each.number for each in cluster.up()])
-        alive = [each.id for each in cluster.up()]
-        await files.first.run(lambda n: n.layout.skip_dead(2, alive, allow_missing_data=True))
+        await files.first.run(lambda n: n.workers.dead_nodes.skip(2, allow_missing_data=True))
         await asyncio.sleep(30)
         await files.restart_later(5, cluster.up())
         assert await files.files_left() == {0}

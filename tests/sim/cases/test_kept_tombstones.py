@@ -140,3 +140,29 @@ def test_an_older_release_is_not_told_that_it_may_drop_an_unmarked_tombstone():
         assert reply.payload == [1]
 
     play(drive)
+
+
+def test_a_removal_that_was_not_checked_against_a_lock_is_never_marked():
+    """An older release can deliver such a removal. The mark would make it win over the lock."""
+
+    async def drive(run):
+        a, b, _ = run.cluster.nodes
+
+        async def lock(node):
+            await node.buckets.set_versioning(run.bucket.id, Versioning.ENABLED)
+            await node.buckets.set_object_lock(run.bucket.id, None)
+            await node.objects.set_legal_hold(
+                await node.catalog.find("photos"), b"key", "null", True
+            )
+
+        removal = (await a.run(put, "photos", "key", NEW)).as_removed().encode()
+        await a.run(lock)
+        await alike(run)
+        (key,) = rows(a)
+        for endpoint in (HOLD, FORGET):
+            sent = [1, [], [(key, removal)], True]
+            reply = await a.run(lambda node, e=endpoint, s=sent: node.cluster.call(b.id, e, s))
+            assert not reply.payload
+        await check_for_days(run)
+
+    play(drive)

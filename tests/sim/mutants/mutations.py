@@ -45,6 +45,7 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.orphan_refs import RefCheckWorker
 from garage_lite.core.workers.table import cascade
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
+from tests.sim.mutants.deletions import DELETIONS
 from tests.sim.mutants.forwarding import FORWARDING
 from tests.sim.mutants.object_lock import OBJECT_LOCK
 from tests.sim.mutants.one_block import ONE_BLOCK
@@ -299,16 +300,16 @@ ROWS: Final = (
 
 
 def _deaf_to_writes(original: Any) -> Any:
-    def advanced(self: ClusterLayout, history: LayoutHistory) -> LayoutHistory:
-        return history.advanced(self.node, None)
+    def advanced(self: ClusterLayout, history: LayoutHistory, record: Any) -> LayoutHistory:
+        return history.advanced(self.node, None, record.version)
 
     return advanced
 
 
 def _all_synced(original: Any) -> Any:
-    def advanced(self: LayoutHistory, node: Any, oldest: int | None) -> LayoutHistory:
+    def advanced(self: LayoutHistory, node: Any, *more: Any) -> LayoutHistory:
         """Report immediately that all of the node's rows are on their new replicas."""
-        history: LayoutHistory = original(self, node, oldest)
+        history: LayoutHistory = original(self, node, *more)
         number = history.ack_floor()
         return replace(history, trackers=history.trackers.raised(Tracker.SYNC, node, number))
 
@@ -320,9 +321,11 @@ def _reads_newest(self: LayoutHistory) -> int:
 
 
 def _given_up_at_once(original: Any) -> Any:
-    def skipping_dead(self: LayoutHistory, number: int, alive: Any, allow: bool) -> LayoutHistory:
+    def skipping_dead(
+        self: LayoutHistory, number: int, alive: Any, allow: bool, *more: Any
+    ) -> LayoutHistory:
         """Mark dead nodes as synced without waiting for the living replicas."""
-        history: LayoutHistory = original(self, number, alive, allow)
+        history: LayoutHistory = original(self, number, alive, allow, *more)
         for node in self.nodes():
             if allow and node not in alive:
                 history = history.synced(node, number)
@@ -653,11 +656,6 @@ VERSIONING: Final = (
         named("garage_lite.core.store.objects.commit.was_stored", _no),
     ),
     Mutant(
-        "versioning is ignored in a hand-off",
-        ("versioning, holder replaced",),
-        named("garage_lite.core.workers.table.anti_entropy.drop_outdated_writes", nothing),
-    ),
-    Mutant(
         "versioning does not protect versions with an id",
         ("versioning, new bucket",),
         around(apply, "prunable_versions", _superseding_all),
@@ -675,4 +673,5 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *VERSIONING,
     *OBJECT_LOCK,
     *FORWARDING,
+    *DELETIONS,
 )

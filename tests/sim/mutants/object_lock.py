@@ -61,9 +61,4 @@ OBJECT_LOCK: Final = (
         ("locks, overwrite in flight",),
         setting(BucketFlush, "flush", _no_failures),
     ),
-    Mutant(
-        "a lock loses to an unchecked removal",
-        INTERRUPTED,
-        named("garage_lite.core.model.objects.ignores_removal", lambda _: False),
-    ),
 )

@@ -177,7 +177,7 @@ class _Scene:
 
     async def check(self) -> None:
         await asyncio.sleep(SPREAD_SECONDS)
-        for node in self.cluster.up():
+        for node in self.cluster.serving():
             found = await self.versions(node)
             self.run.wrong += [
                 f"version {version_id} is gone or changed at node {node.number}"
@@ -238,7 +238,7 @@ async def replace_holder(scene: _Scene) -> None:
 
     async def skip_dead(node: Node) -> None:
         if len(node.layout.lookup.versions) > 1:
-            await node.layout.skip_dead(2, cluster.ids(staying), allow_missing_data=False)
+            await node.workers.dead_nodes.skip(2, allow_missing_data=False)
 
     await scene.first.run(skip_dead)
     layouts = [node.running.layout for node in cluster.up() if node.running is not None]
