@@ -449,6 +449,7 @@ async def _start_peering(
     sync.tables.settings.start()
     if isinstance(peers, Mesh):
         peers.book.layout_nodes = lambda: sync.layout.lookup.nodes
+        sync.layout.banned_by = peers.warnings.banned_by
         await peers.start(state)
         peers.on_connected(lambda *_: sync.peers.wake())
 

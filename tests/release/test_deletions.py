@@ -27,10 +27,10 @@ def cluster(tmp_path):
     cluster.stop()
 
 
-def files(cluster, node):
+def files(cluster, node, bucket="photos"):
     client = boto_client(node, cluster.key)
-    keys = [each["Key"] for each in client.list_objects_v2(Bucket="photos").get("Contents", ())]
-    return {key: client.get_object(Bucket="photos", Key=key)["Body"].read() for key in keys}
+    keys = [each["Key"] for each in client.list_objects_v2(Bucket=bucket).get("Contents", ())]
+    return {key: client.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
 
 
 def troubles(node):
@@ -80,8 +80,19 @@ def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp
     last.cli("layout", "skip-dead-nodes", "--version", "2", "--allow-missing-data")
     cluster.until(lambda: is_layout_stable(last))
 
+    if not release:
+        last.cli("node", "remove", "--yes", dead.id())
+        last.cli("node", "remove", "--yes", removed.id())
+        dead.start()  # The two would be a quorum of their old layout.
     removed.start()
-    if release:
+    if not release:
+        cluster.until(lambda: troubles(dead) == troubles(removed) == ["node_banned"])
+        with pytest.raises(ClientError, match="removed from the cluster"):
+            files(cluster, removed)
+        dead.stop()
+        last.cli("node", "admit", removed.id())
+        last.connect_to(removed)
+    else:
         cluster.until(lambda: removed.asked("GetClusterLayout")["version"] == 2)
         removed.cli("repair", "--yes", "tables")
         removed.stop()
@@ -95,18 +106,16 @@ def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp
     assert files(cluster, last) == {}
 
     removed.stop()
-    removed.cli("export", "photos", str(tmp_path / "out"))
-    last.cli("import", str(tmp_path / "out"), "--bucket", "photos/rescued")
-    assert files(cluster, last)["rescued/letter"] == CONTENT
+    removed.cli("export", "photos", str(tmp_path / "out"), "--all-versions")
+    last.cli("bucket", "create", "rescued")
+    last.cli("bucket", "allow", "rescued", "--read", "--key", cluster.key.access_key)
+    last.cli("import", str(tmp_path / "out"), "--bucket", "rescued/photos")
+    assert files(cluster, last, "rescued")["photos/letter"] == CONTENT
 
     removed.wipe()
     removed.start()
     cluster.until(lambda: removed.connections() == 1)
-    last.cli("node", "remove", "--yes", removed.id())
-    cluster.until(lambda: troubles(removed) == ["node_banned"])
-    last.cli("node", "admit", removed.id())
-    last.connect_to(removed)
     cluster.until(lambda: troubles(last) == troubles(removed) == [])
     last.apply_layout(3, removed.role("zone2"))
     cluster.settle()
-    assert files(cluster, removed)["rescued/letter"] == CONTENT
+    assert files(cluster, removed, "rescued")["photos/letter"] == CONTENT

@@ -315,11 +315,12 @@ class LayoutHistory:
             self.trackers.merge(other.trackers),
         )
 
-    def forks(self, other: LayoutHistory) -> tuple[int, ...]:
-        """Return the numbers of the active versions whose content differs between the two
-        histories."""
+    def forks(self, other: LayoutHistory, *, retired: bool = False) -> tuple[int, ...]:
+        """Return the numbers of the active versions whose content differs in the other history's
+        active versions, or in its `retired` ones."""
         mine = {version.number: version for version in self.active}
-        return tuple(v.number for v in other.active if mine.get(v.number, v) != v)
+        theirs = other.retired if retired else other.active
+        return tuple(v.number for v in theirs if mine.get(v.number, v) != v)
 
     def advanced(
         self, node: NodeId, oldest_write: int | None, handed_over: float = math.inf

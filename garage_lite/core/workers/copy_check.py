@@ -63,8 +63,8 @@ class CopyCheck:
     @property
     def complete_ms(self) -> int:
         """When this node last had everything, or 0 if it never had or its rows are in doubt."""
-        is_outdated = self._sync.layout.handover.is_outdated
-        return 0 if is_outdated or self._sync.recovering.reason is not None else self._complete_ms
+        is_in_doubt = self._sync.layout.is_removed or self._sync.recovering.reason is not None
+        return 0 if is_in_doubt else self._complete_ms
 
     async def run(self, time_us: Callable[[], int | None]) -> None:
         """Run until cancelled. `time_us` returns the nodes' agreed time, if there is one."""

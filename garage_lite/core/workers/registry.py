@@ -273,7 +273,7 @@ class Workers:
             if self._layout.lookup.ready:
                 self.runner.start()
 
-        self.runner.is_halted = lambda: self._layout.handover.is_outdated
+        self.runner.is_halted = lambda: self._layout.is_removed
         self.look_up_lost_blocks(has_news=True)
         self.emptying_statuses()  # resumes the jobs
         self._layout.on_change(with_a_layout)

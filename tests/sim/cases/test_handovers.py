@@ -274,15 +274,56 @@ def test_a_role_that_would_stop_all_writes_is_refused():
         await change(run, (0, 2))
         await skip(run, 0, allow=True)
         await settled(run)
-        await b.start()
-        await asyncio.sleep(20)
-        with pytest.raises(InvalidArgument, match="Start it empty first"):
-            await run.cluster.change_layout(0, (0, 1))
+        for _ in ("while it is off", "while it runs"):
+            with pytest.raises(InvalidArgument, match="would stop uploads"):
+                await run.cluster.change_layout(0, (0, 1))
+            await run.cluster.mend()
+            await asyncio.sleep(20)
         with pytest.raises(NodeOutdated):
             await run.cluster.change_layout(1, (0, 1))
         assert history(a).current.number == 2
 
     play(drive, copies=2)
+
+
+def test_a_removed_node_that_has_applied_more_versions_does_not_stop_the_cluster():
+    async def drive(run):
+        c = run.cluster.nodes[2]
+        await store(run)
+        run.cluster.isolate([2])
+        await replace_offline_node(run)
+        await go_on(run)
+        await Operator(run).remove_lost(2)
+        await change(run, (2,))
+        await run.cluster.until(lambda: history(c).floor == 3)
+        run.cluster.network.heal()
+        await asyncio.sleep(60)
+        await check(run, 0, 1, 3)
+        assert len(objects(c)) == 3
+        assert [len(one.running.layout.forked_peers) for one in run.cluster.nodes] == [1, 1, 3, 1]
+
+    play(drive)
+
+
+def test_blocks_that_only_a_removed_node_has_are_reported_and_fetched_when_it_returns():
+    async def drive(run):
+        content = run.random.randbytes(80_000)
+        await change(run, (0, 1))
+        await asyncio.sleep(30)
+        await run.cluster.nodes[0].run(put, run.bucket, "spread", content)
+        gone, staying = sorted(run.cluster.nodes, key=lambda node: len(objects(node)))
+        await gone.stop()
+        await change(run, (staying.number,))
+        await skip(run, staying.number, allow=True)
+        await fast_forward(600)
+        found = await troubles(Operator(run), staying.number)
+        assert [kind for kind, _ in found] == ["blocks_missing"]
+        await gone.start()
+        await asyncio.sleep(120)
+        await gone.stop()
+        assert await staying.run(get_or_none, run.bucket, "spread") == content
+
+    play(drive, copies=1)
 
 
 def test_a_member_that_goes_back_to_older_metadata_recovers():

@@ -66,7 +66,7 @@ class LayoutGossip:
 
         Raises RPC errors and StorageFailed.
         """
-        self._layout.refuse_if_outdated()
+        self._layout.refuse_if_removed()
         try:
             if (reply := await self._call(node, [_digest(self._encoded()), None])) is not None:
                 # The peer is still sent this history, and rejects it too.
@@ -75,12 +75,15 @@ class LayoutGossip:
                 merged = self._encoded()
                 await self._call(node, [_digest(merged), None if merged == reply else merged])
         except PeerFailed as error:
-            if error.code == NodeOutdated.__name__:
+            if error.code == LayoutFork.__name__:
+                self._note_fork(node, error.message)
+            elif error.code == NodeOutdated.__name__:
                 self._layout.outdated_peers.add(node)
                 self._layout.forked_peers.pop(node, None)
                 self._layout.compared_peers.discard(node)
             raise
-        self._agree_with(node)
+        if reply is None or node not in self._layout.forked_peers:
+            self._agree_with(node)
 
     def _agree_with(self, node: NodeId) -> None:
         self._layout.forked_peers.pop(node, None)
@@ -103,7 +106,7 @@ class LayoutGossip:
         return response.payload
 
     async def _on_exchange(self, request: RpcRequest) -> bytes | None:
-        self._layout.refuse_if_outdated()
+        self._layout.refuse_if_removed()
         match request.payload:
             case [bytes() as digest, None, *_]:
                 mine = self._encoded()
@@ -113,7 +116,8 @@ class LayoutGossip:
                 return None
             case [bytes(), bytes() as theirs, *_]:
                 await self._merge_from(request.peer, theirs)
-                self._agree_with(request.peer)  # It has merged this node's history first.
+                if LayoutHistory.decode(theirs).floor >= self._layout.history.floor:
+                    self._agree_with(request.peer)
                 return None
         raise InvalidArgument("expected a digest and a layout")
 
@@ -123,15 +127,18 @@ class LayoutGossip:
         A peer with a different layout under the same number is marked as forked until its history
         agrees.
         """
-        forked_peers = self._layout.forked_peers
         try:
             await self._layout.merge(LayoutHistory.decode(theirs))
-            forked_peers.pop(node, None)
         except LayoutFork as fork:
-            if fork.message not in forked_peers.values():
-                log.error("%s Detected when contacting node %s.", fork.message, node.hex()[:16])
-            forked_peers[node] = fork.message
+            self._note_fork(node, fork.message)
             raise
+
+    def _note_fork(self, node: NodeId, message: str) -> None:
+        if node not in (forked := self._layout.forked_peers):
+            if message not in forked.values():
+                log.error("%s Detected when contacting node %s.", message, node.hex()[:16])
+            forked[node] = message
+        self._layout.compared_peers.discard(node)
 
     async def _run(self) -> None:
         while not self._layout.handover.is_outdated:

@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
@@ -55,11 +55,6 @@ ROW: Final = local_row(Table.NODE, b"cluster layout")
 _HANDOVER_ROW: Final = local_row(Table.NODE, b"cluster layout handover")
 SINGLE_NODE_ZONE: Final = "dc1"
 SINGLE_NODE_TAG: Final = "default"
-_OUTDATED: Final = coded(
-    "layout.outdated",
-    "This node was removed from the cluster before it had handed over its data, and serves no"
-    " requests. Use another node. `garage-lite troubles` says how to rescue its files.",
-)
 
 T = TypeVar("T")
 
@@ -123,6 +118,8 @@ class ClusterLayout:
         message. Their quorums are not valid here."""
         self.outdated_peers: set[NodeId] = set()
         """The connected peers that say that they are outdated (see core/layout/handover.py)."""
+        self.banned_by: Set[NodeId] = frozenset()
+        """The peers that refuse this node's connections, so that it can't learn their layout."""
         self.compared_peers: set[NodeId] = set()
         """The peers with which the history has been merged both ways since they connected."""
         self.records_handovers: Callable[[NodeId], bool] = lambda node: True
@@ -138,7 +135,7 @@ class ClusterLayout:
         self._publish(stored)
         self.handover = self._load_handover() if row else HandoverRecord()
         if self.handover.is_outdated:
-            log.warning("%s", _OUTDATED)
+            log.warning("%s", self._removal().message)
         self._warn_of_other_factors()
 
     history: LayoutHistory
@@ -162,7 +159,7 @@ class ClusterLayout:
     def refuse_stale(self, peer: NodeId, version: int, *, allow_fork: bool = False) -> None:
         """Raise StaleLayout if a message's version is obsolete, LayoutFork if its sender is forked,
         or NodeOutdated."""
-        self.refuse_if_outdated()
+        self.refuse_if_removed()
         if version < self.lookup.ack_floor:
             raise StaleLayout(f"layout version {version} is no longer in use")
         if peer in self.forked_peers and not allow_fork:
@@ -174,9 +171,25 @@ class ClusterLayout:
         if version > self._newest_accepted:
             self._newest_accepted = version
 
-    def refuse_if_outdated(self) -> None:
-        if self.handover.is_outdated:
-            raise NodeOutdated(_OUTDATED)
+    @property
+    def is_banned(self) -> bool:
+        return not self.banned_by.isdisjoint(self.lookup.nodes)
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether the cluster has gone on without this node, so that it must not use its rows."""
+        return self.handover.is_outdated or (bool(self.banned_by) and self.is_banned)
+
+    def refuse_if_removed(self) -> None:
+        if self.is_removed:
+            raise self._removal()
+
+    def _removal(self) -> NodeOutdated:
+        text = (
+            "Node {node} was removed from the cluster, and serves no requests."
+            " `garage-lite troubles` says how to rescue its files."
+        )
+        return NodeOutdated(coded("layout.outdated", text, node=self.node.hex()[:16]))
 
     def owns_block(self, block: BlockHash) -> bool:
         """Return whether an active version assigns the block to this node, or there is no layout
@@ -235,7 +248,7 @@ class ClusterLayout:
 
         It has handed them over, or it would not have adopted this history.
         """
-        self.refuse_if_outdated()
+        self.refuse_if_removed()
         await self._drop(s for s in ASSIGNED_SHARDS if not is_replica(self.lookup, self.node, s))
 
     async def _drop(self, shards: Iterable[Shard]) -> None:
@@ -286,7 +299,7 @@ class ClusterLayout:
         node can't take its role. Raises NotAllowedHere if no assignment exists, and Unavailable
         if too few voters are reachable.
         """
-        self.refuse_if_outdated()
+        self.refuse_if_removed()
         known, now_us = self.history, self._clock.now_us()
         before, staged = known.current, known.staging
         applied, _ = await _in_thread(lambda: self._applied(known, number, now_us))
@@ -319,16 +332,18 @@ class ClusterLayout:
         """Raise InvalidArgument if a node's role would stop writes, or bring old rows back."""
         for node in planned.roles.keys() & self.forked_peers.keys():
             raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
-        outdated = sorted(self.outdated_peers.intersection(planned.storage_nodes))
+        former = {node for version in self.history.retired for node in version.storage_nodes}
+        former -= {self.node, *self.history.nodes()}
+        doubtful = self.outdated_peers | (former - self.compared_peers)
+        outdated = sorted(doubtful.intersection(planned.storage_nodes))
         copies = min(planned.copies, planned.data_copies)
         if len(outdated) > copies - quorums(copies, Consistency.CONSISTENT).write:
             text = (
-                "Node {node} still has the data from before its removal, and can't store anything."
-                " Start it empty first, as `garage-lite troubles` says."
+                "Node {node} was removed earlier, and is offline or still has its old data, so this"
+                " role would stop uploads. Switch it on, and follow `garage-lite troubles`."
             )
             raise InvalidArgument(coded("layout.outdated_node", text, node=outdated[0].hex()[:16]))
-        former = {node for version in self.history.retired for node in version.storage_nodes}
-        for node in sorted(former.intersection(planned.roles) - set(self.history.nodes())):
+        for node in sorted(former.intersection(planned.roles)):
             if not self.records_handovers(node):
                 text = (
                     "Node {node} was removed earlier, and its version could bring deleted files"
@@ -369,12 +384,16 @@ class ClusterLayout:
         that is active here. Raises NodeOutdated if it has gone on without this node's handover.
         """
         forks = self.history.forks(other)
+        if not forks and other.forks(self.history, retired=True):
+            return  # Merging could replace the retired version that shows the fork to its sender.
+        if (passed := self.history.forks(other, retired=True)) and has_data(self._replica.store):
+            forks = passed  # A higher number does not say which group has the right data.
         if forks:
             text = (
                 "Two different cluster layouts were applied as version {n}, and each group of nodes"
-                " rejects the other's. Back up any data that only one group holds. Then, in the"
-                " group that you want to keep, apply a new version with only that group's nodes."
-                " The other nodes then stop serving their data."
+                " rejects the other's. Choose the group to keep, and remove the other nodes from"
+                " its layout. Stop those nodes, export the files that only they have, and start"
+                " them empty."
             )
             raise LayoutFork(coded("layout.fork", text, n=forks[-1]))
         await self._edit(lambda history, now_us: history.merge(other))
@@ -409,7 +428,7 @@ class ClusterLayout:
 
     async def _edit(self, edit: Edit, handed_over: int = 0) -> None:
         async with self._editing:
-            self.refuse_if_outdated()
+            self.refuse_if_removed()
             known, now_us = self.history, self._clock.now_us()
             record = HandoverRecord(max(handed_over, self.handover.version))
             changed = self._advanced(edit(known, now_us), record)
@@ -418,10 +437,9 @@ class ClusterLayout:
             is_missed = known.misses_handover(self.node, record.version, changed)
             if is_missed and has_data(self._replica.store):
                 self.handover = record._replace(is_outdated=True)  # even if the write fails
-                self.forked_peers.clear()
-                log.warning("%s", _OUTDATED)
+                log.warning("%s", self._removal().message)
                 await self._store(known, self.handover)
-                raise NodeOutdated(_OUTDATED)
+                raise self._removal()
             if changed.current.number > known.current.number:
                 await self._drop_regained(changed)
             await self._store(changed, record)

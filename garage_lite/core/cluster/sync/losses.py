@@ -38,6 +38,7 @@ from garage_lite.core.health.losses import (
     with_loss,
     without,
 )
+from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.specs import TABLE_NAMES
@@ -119,7 +120,9 @@ class LossTracker:
         """The damaged files whose loss was accepted or restored."""
         self._reported: set[LossKind] = set()
         self._was_unchanged = False
+        self._history = layout.history
         recovering.on_end = self._on_recovery_ended
+        layout.on_change(self._on_layout_change)
 
     # --- consequences
 
@@ -179,6 +182,18 @@ class LossTracker:
             self._checked = []
         await self._set_unchanged(False)  # After a crash, nobody knows.
         await self._resolve(restarts_recovery=is_new and not self._recovering.round)
+
+    def _on_layout_change(self) -> None:
+        """Restore the references that only the nodes that were given up may have had.
+
+        Their blocks are then fetched from a node that returns, or else reported as missing.
+        """
+        before, self._history = self._history, self._layout.history
+        left = set(before.nodes()) - {self._layout.node, *self._history.nodes()}
+        gone = left - self._layout.compared_peers
+        if gone and verdict(before, self._layout.mode, gone, set()) is not Verdict.SAFE:
+            self.due |= {FollowUp.RESTORE_REFERENCES, FollowUp.CHECK_BLOCKS}
+            self.round += 1
 
     async def _end_older_metadata(self) -> bool:
         """End the loss from older metadata if the newer metadata is back, and return whether it is.

@@ -150,7 +150,7 @@ class RecoveryTracker:
 
     def can_serve(self, key: bytes) -> bool:
         """Return whether this node may serve a read of the row."""
-        if self._layout.handover.is_outdated:
+        if self._layout.is_removed:
             return False
         if self._progress is None and self._peer_reported.is_set() and not self.reports.reporters:
             return True

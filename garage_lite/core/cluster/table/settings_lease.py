@@ -142,7 +142,7 @@ class SettingsLease:
     @property
     def valid(self) -> bool:
         """Whether the local catalog currently contains every acknowledged change."""
-        if self._cluster.has_duplicate_id() or self._layout.handover.is_outdated:
+        if self._cluster.has_duplicate_id() or self._layout.is_removed:
             return False
         if self._layout.single_node:
             return True
@@ -175,7 +175,7 @@ class SettingsLease:
         """
         if self._cluster.has_duplicate_id():
             raise RunsTwice
-        self._layout.refuse_if_outdated()
+        self._layout.refuse_if_removed()
         if self._layout.single_node:
             return
         if self._refresh_task is not None:
@@ -194,7 +194,7 @@ class SettingsLease:
         """Like `fresh`, but ask peers even if the read quorum is one. It raises the same errors."""
         if self._cluster.has_duplicate_id():
             raise RunsTwice
-        self._layout.refuse_if_outdated()
+        self._layout.refuse_if_removed()
         async with self._confirming:
             until_us = self._expiry(self._layout.lookup.catalog_strict_sets())
             if not self._layout.single_node and self._clock.monotonic_us() >= until_us:

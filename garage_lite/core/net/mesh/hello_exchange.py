@@ -155,7 +155,8 @@ class HelloExchange:
         admission in the meantime.
         """
         self._admission.check(mesh_link.node)
-        self._warnings.banned_by.discard(mesh_link.node)
+        if mesh_link.node in self._warnings.banned_by:
+            self._warnings.banned_by.clear()
         before = self._book.nodes.get(mesh_link.node)
         is_news = before is None or before.seen_ms is None
         was_relayed = mesh_link.node in self._book.relayed

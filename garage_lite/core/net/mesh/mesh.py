@@ -339,6 +339,7 @@ class Mesh:
                     node, Removed(f"node {node.hex()[:16]} is no longer admitted")
                 )
                 self.book.forget(node)
+                self.warnings.banned_by.discard(node)
         self._wake.set()
 
     async def _urgent_call(

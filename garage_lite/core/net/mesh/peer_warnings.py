@@ -61,7 +61,7 @@ class PeerWarnings:
         """Peers that know another process under this node's id, with the expiry time of each
         entry."""
         self.banned_by: set[NodeId] = set()
-        """The peers that have refused the last dial because of `node remove`."""
+        """The peers that have refused this node because of `node remove`, until one connects."""
         self._repeats = RepeatFilter()
         self._refusals = RepeatFilter(REFUSED_MS)
         self.refused_links = 0
@@ -105,7 +105,8 @@ class PeerWarnings:
     def dial_failed(self, node: NodeId, error: Exception) -> None:
         """Report a failed dial. Transient failures are logged only at debug level."""
         code = getattr(error, "code", None)
-        (self.banned_by.add if code == Removed.__name__ else self.banned_by.discard)(node)
+        if isinstance(error, PeerFailed) and code == Removed.__name__:
+            self.banned_by.add(node)
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
             self._refused_by[node] = self._clock.monotonic_ms() + 1000 * DUPLICATE_ID_SECONDS

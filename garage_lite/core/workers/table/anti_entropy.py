@@ -49,6 +49,7 @@ RETRY_SECONDS: Final = 10.0
 mid-round."""
 _REFUSAL_SECONDS: Final = 1.0
 """The time in which the peers store a write that this node has refused."""
+_CONNECT_US: Final = 30_000_000
 BATCH_SHARDS: Final = 32
 PASSES: Final = 3
 """Maximum comparisons per batch. Clients keep writing, so two busy nodes may never compare
@@ -77,6 +78,7 @@ class AntiEntropyWorker:
         self._registers = sync.tables.registers
         self._clock = sync.clock
         self._entropy = sync.entropy
+        self._started_us = self._now_us()
         self._pushes = PushTracker()
         self._queue: deque[tuple[NodeId, list[Shard]]] = deque()
         self._syncing: list[Shard] = []
@@ -195,9 +197,16 @@ class AntiEntropyWorker:
         )
 
     def may_read_old_rows(self) -> bool:
-        """Return whether reads ask one replica, and this one has yet to catch up with a peer."""
+        """Return whether reads ask one replica, and this one has yet to catch up with a peer.
+
+        It is also true just after a start, until the peers have had time to connect. Removed nodes
+        could otherwise form their old quorum before a member tells them.
+        """
         lookup = self._layout.lookup
         peers = set(self._cluster.peers.connected()).intersection(lookup.nodes)
+        unheard = set(lookup.nodes) - self._layout.compared_peers - {self._node}
+        if unheard and self._now_us() < self._started_us + _CONNECT_US:
+            return True
         return not lookup.quorums_overlap and not peers <= self.merged_us.keys()
 
     def awaits_references(self) -> bool:

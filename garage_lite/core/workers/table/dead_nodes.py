@@ -218,9 +218,9 @@ class DeadNodeWorker:
         gone.intersection_update(node for node, _ in history.awaited_handovers())
         number, nodes = history.read_version(), set(history.nodes())
         if outdated := self._layout.outdated_peers & nodes - history.current.roles.keys():
-            number, gone = history.current.number, outdated  # They acknowledge no version.
+            number, gone = history.current.number, outdated  # They will never acknowledge or sync.
         if gone and not history.lacks_most_nodes(self._down_since):
-            await self._layout.skip_dead(number, nodes - gone, allow_missing_data=False)
+            await self._layout.skip_dead(number, nodes - gone, allow_missing_data=bool(outdated))
 
     # --- giving up data
 

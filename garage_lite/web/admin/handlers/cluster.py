@@ -70,7 +70,7 @@ def health(context: AdminContext) -> Health:
     up, eligible = context.up, quorum_nodes(context)
     lookup, history = context.layout.lookup, context.layout.history
     known = len(context.known)
-    if not lookup.ready or context.layout.handover.is_outdated:
+    if not lookup.ready or context.layout.is_removed:
         return Health("unavailable", known, len(up), 0, 0, 0, 0, 0)
     storage = history.storage_nodes()
     quorum = complete = 0
@@ -316,6 +316,8 @@ def still_holds_blocks(context: AdminContext, node: NodeId) -> bool:
     history = context.layout.history
     has_stored = any(node in version.storage_nodes for version in history.retired)
     if node not in context.up or node in history.current.storage_nodes or not has_stored:
+        return False
+    if node in context.layout.forked_peers:
         return False
     if node == context.facts.node:
         return not context.workers.drain.empty

@@ -122,7 +122,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         outdated_nodes={
             node.hex(): display_name(context, node) for node in outdated_nodes(context)
         },
-        is_banned=context.mesh is not None and bool(context.mesh.warnings.banned_by),
+        is_banned=context.layout.is_banned,
         layout_version=context.layout.history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
         context=context,
@@ -277,7 +277,7 @@ def safety(
     lookup, up = context.layout.lookup, quorum_nodes(context)
     current = context.layout.history.current
     copies = min(current.copies, current.data_copies)
-    if not lookup.ready or context.layout.handover.is_outdated:
+    if not lookup.ready or context.layout.is_removed:
         return Safety(copies, 0, writable=False, readable=False)
     writers: list[NodeSet] = []
     readers: list[NodeSet | None] = []

@@ -48,9 +48,13 @@ export function durabilityText(durability, pending = false) {
 /** Return whether a response of ListClusterTroubles shows that copies may be lacking. */
 export const lacksCopies = ({ safety, notices }) => safety.leastCopies < safety.copies || notices.length > 0;
 
+/** Return whether this node was removed from its cluster. It then reports no partitions. */
+export const isRemoved = (health, { troubles }) => !health.partitions && troubles.some(({ kind }) => ["node_outdated", "node_banned"].includes(kind));
+
 /** Return the overview's headline as {kind, title, text}, given a response of ListClusterTroubles. */
 export function healthSummary(health, current, nodes) {
   const { safety, troubles, notices, zoneWarnings, durability } = current;
+  if (isRemoved(health, current)) return { kind: "bad", title: t("health.removed"), text: t("health.removed_text") };
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
   const kinds = notices.map(({ kind }) => kind);
   const isDegraded = nodes.some(isMissed);

@@ -282,8 +282,9 @@ def test_nodes_of_two_layouts_with_one_number_refuse_each_other(
             )
             await w.until(lambda: layouts[0].history.floor == 2)
             await w.lay_out(0, 1, copies=2)
-            await w.until(lambda: not any(layout.forked_peers for layout in layouts))
-            assert layouts[0].history.floor == 3 and layouts[2].handover.is_outdated
+            await w.rounds()
+            assert [layout.history.current.number for layout in layouts] == [3, 3, 2]
+            assert [len(layout.forked_peers) for layout in layouts] == [1, 1, 2]
             assert [member.holds(lost[0].key) is not None for member in w.members] == [0, 0, 1]
 
     run(main())

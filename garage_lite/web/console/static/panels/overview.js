@@ -1,6 +1,6 @@
 // The overview panel: health, capacity, nodes and activity.
 import { onNode, read, request, useQuery } from "../api.js";
-import { healthSummary, isMissed, nodeName } from "../cluster.js";
+import { healthSummary, isMissed, isRemoved, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
 import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
@@ -24,6 +24,7 @@ async function fetchHealth() {
   for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
     Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
   }
+  if (isRemoved(health, current)) return { health, nodes: [], current };
   return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), current };
 }
 
