@@ -27,6 +27,7 @@ NAMED_IN_MESSAGES = {
     "the manual's page on clusters": "cluster",
     '"A node is gone for good" in the recovery guide': "recovery#a-node-is-gone-for-good",
     '"A node is gone for good" in the manual\'s recovery guide': "recovery#a-node-is-gone-for-good",
+    '"If a removed node returns" in the recovery guide': "recovery#if-a-removed-node-returns",
     "see the recovery guide": "recovery#a-layout-change-waits-for-a-node",
 }
 """How messages name a part of the manual in words, and its address."""

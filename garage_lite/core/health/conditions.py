@@ -308,7 +308,7 @@ def _peer_conditions(
                 detail[WENT_BACK] = True
             yield HealthCondition(CLOCK_WRONG, seen.id, detail | {REFUSES_WRITES: True})
     for node, name in observed.outdated_nodes.items():
-        yield HealthCondition(NODE_OUTDATED, node, {"name": name or node[:16]})
+        yield HealthCondition(NODE_OUTDATED, node, {"name": f"{name} ({node[:16]})".strip()})
     for node in observed.blocking_nodes:
         detail = {"name": observed.name_of(node), "version": observed.layout_version}
         yield HealthCondition(LAYOUT_STUCK, node, detail)

@@ -137,6 +137,8 @@ class Member:
         self.layout = ClusterLayout(
             self.replica, self.clock, here, Parameters(copies), mode, elect=None
         )
+        # These nodes have no gossip. The tests give them their layouts.
+        self.layout.compared_peers.update(map(node_id, range(self._world.count)))
         self.cluster = cluster = unchecked_cluster(
             here, self.endpoints, SlowPeers(self._world, self.number)
         )

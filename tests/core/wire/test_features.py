@@ -21,7 +21,8 @@ RELEASED_HELLO = {"boot": bytes(16), "serial": 1, "addresses": [], "port": 3901,
 def test_released_levels_do_not_change() -> None:
     assert {feature.name for feature in Feature if feature.level < 2} == {"FEATURE_LEVELS"}
     assert Feature.FEATURE_LEVELS.level == 1
-    assert FEATURE_LEVEL == 4
+    assert {feature.name for feature in Feature if feature.level > 4} == {"HANDOVER_RECORD"}
+    assert FEATURE_LEVEL == 5
 
 
 @pytest.mark.parametrize(

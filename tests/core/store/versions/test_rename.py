@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -124,7 +125,7 @@ async def test_notifications_and_mirrors_learn_of_the_change(w: World, h: Histor
         (EventName.COPY, NEW),
         (EventName.DELETE, OLD),
     ]
-    mirrored = LocalSource(w.storage, SimpleNamespace(bucket_by_id=bytes), h.bucket.id)
+    mirrored = LocalSource(w.storage, SimpleNamespace(confirmed_bucket=AsyncMock()), h.bucket.id)
     ((entry,),) = [each async for each in mirrored.listing()]
     assert entry.key == "new" and entry.mtime_ms >= started_ms
 

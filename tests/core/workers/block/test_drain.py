@@ -26,6 +26,7 @@ async def layout_of(host: Node) -> ClusterLayout:
 async def leave(layout: ClusterLayout) -> None:
     await layout.stage({HERE: None, THERE: NodeRole("b", GB)})
     await layout.apply(2)
+    await layout.synced(2)
     await layout.skip_dead(2, [], allow_missing_data=True)
     history = layout.history.advanced(THERE, None)
     await layout.merge(history)
