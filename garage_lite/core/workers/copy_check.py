@@ -41,9 +41,12 @@ class CopyCheck:
         self._complete_ms = self._saved_ms = int(state.get(STATE_NAME) or 0)
 
     def is_cut_off(self) -> bool:
-        """Return whether this node can't read the catalog, or any partition, from a quorum."""
+        """Return whether this node can't read the catalog, or any partition, from a quorum.
+
+        A removed node is not cut off, and must not show its own copy.
+        """
         lookup, up = self._sync.layout.lookup, {self._node, *self._sync.cluster.peers.connected()}
-        if not lookup.ready or self._sync.layout.single_node:
+        if not lookup.ready or self._sync.layout.single_node or self._sync.layout.is_removed:
             return False
         return (
             self._sync.tables.settings.is_refused
@@ -62,9 +65,8 @@ class CopyCheck:
 
     @property
     def complete_ms(self) -> int:
-        """When this node last had everything, or 0 if it never had or its rows are in doubt."""
-        is_in_doubt = self._sync.layout.is_removed or self._sync.recovering.reason is not None
-        return 0 if is_in_doubt else self._complete_ms
+        """When this node last had everything, or 0 if it never had or is recovering."""
+        return 0 if self._sync.recovering.reason is not None else self._complete_ms
 
     async def run(self, time_us: Callable[[], int | None]) -> None:
         """Run until cancelled. `time_us` returns the nodes' agreed time, if there is one."""

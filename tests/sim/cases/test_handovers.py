@@ -211,6 +211,7 @@ def test_a_removed_node_keeps_its_data_and_changes_nothing(way, role):
         c.kill(power=True)
         await c.start()
         assert await troubles(operator, 2) == advice
+        assert not c.running.workers.copy_check.is_cut_off(), "it would show its own copy"
         with pytest.raises(NodeOutdated):
             await c.run(lambda node: node.catalog.ensure_fresh())
         run.cluster.network.heal()

@@ -129,12 +129,13 @@ class Operator:
         await self.ask(number, "ClusterLayoutSkipDeadNodes", request)
 
     async def give_role(self, number, node):
-        """Give a box a role. That may be refused only if the box is outdated."""
+        """Give a box a role. That may be refused if uploads would need it while it is unusable."""
         self._note("layout assign")
         try:
             await self._apply(number, [_role(node)])
         except AdminError as refusal:
-            if not node.is_outdated:
+            roles = self.run.cluster.nodes[number].running.layout.history.current.roles
+            if len(roles) > 1 or "would stop uploads" not in refusal.line:
                 raise
             self.run.seen.append(f"refused: {refusal.line}")
             await self.ask(number, "RevertClusterLayout")
