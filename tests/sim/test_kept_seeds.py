@@ -31,6 +31,7 @@ from tests.sim.workloads.scenarios import EVERY_WORKLOAD
         pytest.param("copies across layouts", 29, id="a bucket moved away from its cascades"),
         pytest.param("a disk is lost", 10, id="an emptied node answered before it was told so"),
         pytest.param("one silent", 120, id="two writers outbid each other twice"),
+        pytest.param("rules change during an absence", 5002, id="a removed marker dated a version"),
     ],
 )
 def test_seeds_that_once_found_a_fault_pass(name: str, seed: int) -> None:

@@ -5,8 +5,9 @@ rows stream by, so a key may have any number of them.
 
 A deletion removes exactly the version that was evaluated, or nothing. The scan read that version
 from one replica some time ago. A current version is therefore deleted on the condition that it is
-still current, and other versions only after a quorum read has confirmed their state.
-The bucket's settings are confirmed last, because those reads can take any length of time.
+still current, and other versions only after a quorum read has confirmed their state, and the newer
+versions from which their age and position were taken. The bucket's settings are confirmed last,
+because those reads can take any length of time.
 
 In a bucket with Object Lock, the wall clock only selects the candidates. `AgreedTime` must then
 confirm that a date has passed, and that a noncurrent version has been so for the rule's days.
@@ -14,7 +15,8 @@ confirm that a date has passed, and that a noncurrent version has been so for th
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -83,11 +85,13 @@ async def remove_noncurrent(
     expired: Iterable[ObjectVersion],
     noncurrent_ms: int = 0,
     may_delete: Callable[[], Awaitable[bool]] | None = None,
+    newer: Set[VersionTimestamp] = frozenset(),
 ) -> int:
     """Permanently delete the given versions of a key, and return the number deleted.
 
     A version is deleted only if it still exists, is noncurrent, has the same tags and is not
-    locked. With Object Lock, it must also have been noncurrent for `noncurrent_ms`.
+    locked. With Object Lock, it must also have been noncurrent for `noncurrent_ms`. Nothing is
+    deleted unless the `newer` versions still exist.
     """
     prefix = object_prefix(bucket.id, key)
     wanted = {version.timestamp: version.attributes for version in expired}
@@ -95,8 +99,10 @@ async def remove_noncurrent(
     def is_expired(alive: Sequence[ObjectVersion], version: ObjectVersion) -> bool:
         return version is not alive[0] and wanted.get(version.timestamp) == version.attributes
 
-    rows = await store.tables.versions(prefix, [object_row(prefix, stamp) for stamp in wanted])
-    alive = live_versions(decode_versions(rows))
+    named = [object_row(prefix, stamp) for stamp in (*wanted, *sorted(newer))]
+    alive = live_versions(decode_versions(await store.tables.versions(prefix, named)))
+    if not newer <= {version.timestamp for version in alive}:
+        return 0
     gone = [version for version in reversed(alive) if is_expired(alive, version)]
     if may_delete is not None and not await may_delete():
         return 0
@@ -140,13 +146,15 @@ class ScanResult(NamedTuple):
 class _Key:
     """Evaluation state of the key whose versions are being scanned."""
 
-    def __init__(self, stem: bytes, name: bytes, evaluator: KeyEvaluator) -> None:
+    def __init__(self, stem: bytes, name: bytes, evaluator: KeyEvaluator, counted: int) -> None:
         self.stem = stem
         self.name = name
         self.evaluator = evaluator
         self.newer = LiveVersionFilter()
         self.newest: VersionTimestamp | None = None
         self.previous: ObjectVersion | None = None
+        self.staying: deque[VersionTimestamp] = deque(maxlen=1 + counted)
+        """The last versions that are not removed: a successor, and those that a rule counts."""
 
 
 class _Expired:
@@ -156,6 +164,8 @@ class _Expired:
         """When each of `current` expired, in a bucket with Object Lock."""
         self.noncurrent: dict[tuple[bytes, int], list[ObjectVersion]] = {}
         """By key and by the days of the rule."""
+        self.newer: dict[bytes, set[VersionTimestamp]] = {}
+        """By key, the versions because of which those have expired."""
         self.markers: list[tuple[bytes, VersionTimestamp]] = []
         self.count = 0
 
@@ -188,6 +198,7 @@ class LifecycleScan:
         document: LifecycleDocument = bucket.lifecycle.value
         self._document = document
         enabled = [rule for rule in document["rules"] if rule["enabled"]]
+        self._counted = max((rule.get("newer_noncurrent", 0) for rule in enabled), default=0)
         self._starts = {
             Table.OBJECT: self._start(Table.OBJECT, enabled),
             Table.UPLOAD: self._start(
@@ -270,7 +281,7 @@ class LifecycleScan:
             self._end_key(found)
             name = object_name_of(key)
             rules = rules_for(self._document, name)
-            self._key = _Key(stem, name, KeyEvaluator(rules, now_ms, self._calendar))
+            self._key = _Key(stem, name, KeyEvaluator(rules, now_ms, self._calendar), self._counted)
         one = self._key
         version = ObjectVersion.decode(timestamp_of(key), value)
         if not one.newer.admit(version) or version.is_tombstone:
@@ -295,6 +306,9 @@ class LifecycleScan:
         elif verdict is LifecycleAction.REMOVE:
             group = one.name, one.evaluator.noncurrent_days
             found.noncurrent.setdefault(group, []).append(version)
+            found.newer.setdefault(one.name, set()).update(one.staying)
+        if verdict is not LifecycleAction.REMOVE:
+            one.staying.append(version.timestamp)
         found.count += verdict is not LifecycleAction.KEEP
 
     def _end_key(self, found: _Expired) -> None:
@@ -311,7 +325,7 @@ class LifecycleScan:
             found.current = [one for one, due_ms in pairs if due_ms <= self._passed_ms]
         if found.current and await self._may_delete():
             count += await expire_current(self._store.objects, bucket, found.current)
-        noncurrent = list(found.noncurrent.items())
+        noncurrent = [(by, some, found.newer[by[0]]) for by, some in found.noncurrent.items()]
         count += sum([gone async for gone in map_bounded(self._remove_noncurrent, noncurrent)])
         count += sum([gone async for gone in map_bounded(self._remove_marker, found.markers)])
         return count
@@ -325,12 +339,15 @@ class LifecycleScan:
                     self._passed_ms = moment_ms
 
     async def _remove_noncurrent(
-        self, group: tuple[bytes, int], expired: Sequence[ObjectVersion]
+        self,
+        group: tuple[bytes, int],
+        expired: Sequence[ObjectVersion],
+        newer: Set[VersionTimestamp],
     ) -> int:
         key, days = group
         period_ms = days * self._calendar.day_ms
         count = await remove_noncurrent(
-            self._store, self._bucket, key, expired, period_ms, self._may_delete
+            self._store, self._bucket, key, expired, period_ms, self._may_delete, newer
         )
         if count and rules_of(self._bucket):
             if count < len(expired):

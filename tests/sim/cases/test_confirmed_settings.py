@@ -113,6 +113,41 @@ def test_a_returning_node_keeps_the_files_that_were_restored_meanwhile(mode):
     play(story, mode=mode)
 
 
+@pytest.mark.parametrize("change", ["deleted again", "fewer newer versions"])
+def test_a_returning_node_does_not_judge_by_versions_that_are_gone(change):
+    """By its own rows, the oldest version of each file has expired."""
+
+    async def story(files, cluster):
+        async def delete_all(node):
+            for number in range(FILES):
+                await node.objects.delete(node.catalog.resolve("files"), b"%d" % number)
+
+        async def remove_newest_markers(node):
+            for entry in (await node.listing.versions(files.id)).entries:
+                if entry.is_latest:
+                    bucket = node.catalog.resolve("files")
+                    await node.objects.delete(bucket, entry.key, entry.version_id)
+
+        rule = {"enabled": True, "noncurrent_days": 3}
+        if change == "fewer newer versions":
+            rule["newer_noncurrent"] = 1
+            await files.other.run(delete_all)
+        rules = {"lifecycle": build_document([rule])}
+        await files.other.run(lambda node: node.buckets.configure(files.id, rules))
+        await files.first.stop()
+        await files.other.run(remove_newest_markers)
+        await files.restart_later(5, [])
+        if change == "deleted again":
+            await files.other.run(delete_all)
+        slow = cluster.network.hold(lambda _, endpoint, request: endpoint == "sync/digests")
+        await files.first.start()
+        await asyncio.sleep(25)
+        slow.let_go()
+        assert await files.files_left() == {FILES}
+
+    play(story)
+
+
 @pytest.mark.parametrize(("nodes", "mode"), [(2, "consistent"), *((3, mode) for mode in MODES)])
 def test_a_node_that_is_cut_off_waits_without_errors(nodes, mode, caplog):
     async def story(files, cluster):
