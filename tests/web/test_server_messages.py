@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import garage_lite
+from garage_lite.core.text.coded import code_of
 from garage_lite.core.wire.features import Feature
 from garage_lite.services.transfer.takeover.writer import PERMISSIONS
 from garage_lite.web.i18n import translate
@@ -123,7 +124,7 @@ def test_every_entry_is_a_message_in_the_source():
 
 
 def test_every_worker_and_feature_has_an_entry():
-    names = {feature.title for feature in Feature}
+    names = {feature.title for feature in Feature if not code_of(feature.title)}
     for path in (SOURCE / "core/workers").rglob("*.py"):
         names |= set(re.findall(r'^    name = "(.*)"$', path.read_text(encoding="utf-8"), re.M))
     assert "Block scrub worker" in names and sorted(names - catalog("fr").keys()) == []

@@ -17,6 +17,7 @@ from enum import Enum
 from typing import Any, Final
 
 from garage_lite.core.ids import NodeId
+from garage_lite.core.text.coded import coded
 
 
 class Feature(Enum):
@@ -52,7 +53,7 @@ class Feature(Enum):
     FORWARDING = 4, "Forwarding blocks between replicas"
     SHARED_PUTS = 4, "Sending several small objects in one message"
     LARGE_IMPORTS = 4, "Importing such a long key or such large headers"
-    HANDOVER_RECORD = 5, "Giving a role to a node that was removed"
+    HANDOVER_RECORD = 5, coded("feature.handover_record", "Giving a role to a removed node")
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level
