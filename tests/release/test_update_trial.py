@@ -116,7 +116,10 @@ class Node(Box):
         return manifest.format, int(marker.split("\nformat ")[1].split()[0])
 
     def record(self):
-        return decode((self.directory / "garage-lite.update").read_bytes())
+        """Return the update record. Releases up to 0.3.0 write it under the first name."""
+        paths = (self.directory / f"garage-lite.{name}" for name in ("update", "update-state"))
+        (path,) = (path for path in paths if path.exists())
+        return decode(path.read_bytes())
 
 
 class ClusterMember(Member, Node):
