@@ -27,7 +27,7 @@ class Operator(Client):
         operations = [self._begin(Kind.PUT, name, value) for name in names]
 
         async def change(node: Node) -> None:
-            documents: dict[str, Any] = {name: [value] for name in names}
+            documents: dict[str, Any] = {name: {"rules": [], "value": value} for name in names}
             await node.buckets.configure(self.bucket.id, documents)
 
         whole = Operation(self.name, Kind.PUT, "", self._now())
@@ -43,7 +43,7 @@ class Operator(Client):
             await node.catalog.ensure_fresh()
             bucket = node.catalog.bucket_by_id(self.bucket.id)
             documents = [getattr(bucket, name).value for name in SETTINGS]
-            return [None if document is None else document[0] for document in documents]
+            return [None if document is None else document["value"] for document in documents]
 
         whole = self._aside("look")
         found = await self._run(whole, read, at)
