@@ -52,7 +52,6 @@ def test_the_node_was_updated_before_the_others(absence, release, tmp_path_facto
     check_return(absence)
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("is_removed", [False, True])
 @pytest.mark.parametrize("release", ["b6d50217"])
 def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, tmp_path_factory):
@@ -72,7 +71,6 @@ def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, 
         absence.start(node)
     absence.until_served(survivor, absent)
     if is_removed:
-        # After the restart, the change waits five minutes for the removed node's handover.
-        cluster.until(lambda: survivor.asked("GetClusterHealth")["status"] == "healthy", 420)
+        cluster.until(lambda: survivor.asked("GetClusterHealth")["status"] == "healthy")
         assert not survivor.asked("ListClusterTroubles")["troubles"]
         absence.until_served(survivor, absent)
