@@ -347,6 +347,7 @@ LEFT_OUT: Final = (
     rf"tests/release/test_stored_(data|features)\.py::test_(a_)?cluster_{_BETWEEN}",
     rf"tests/release/test_stored_backups\.py::test_(friends_are_updated|a_loss){_BETWEEN}",
     rf"tests/services/backup/test_released_data\.py::{_BETWEEN}",
+    rf"tests/release/test_deletions\.py::test_a_removed_node_keeps{_BETWEEN}",
     r"tests/release/test_stored_absence\.py::.*(before_the_others.*|-False\])",
     r"tests/packaging/test_container\.py::test_\w+\[(?!defaults|compose|volume|Bitnami).*",
     r"tests/packaging/test_container\.py::test_roots_volume.*",

@@ -1,6 +1,7 @@
 """Tests the return of a removed node, and the collection of tombstones, beside older releases."""
 
 import json
+import time
 
 import pytest
 from botocore.exceptions import ClientError
@@ -119,3 +120,38 @@ def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp
     last.apply_layout(3, removed.role("zone2"))
     cluster.settle()
     assert files(cluster, removed, "rescued")["photos/letter"] == CONTENT
+
+
+def test_a_removed_node_keeps_its_data_until_it_is_updated(cluster, released_tree, tmp_path):  # noqa: F811
+    """An older release erases its data when it learns that the other replicas have stayed."""
+    first, second, removed = cluster.nodes
+    removed.tree = released_tree
+    cluster.start()
+    client = boto_client(first, cluster.key)
+    client.create_bucket(Bucket="photos")
+    client.put_object(Bucket="photos", Key="letter", Body=CONTENT)
+    cluster.settle()
+    for node in cluster.nodes:
+        node.stop()
+    for node in (first, second):
+        node.configure(copies=2)
+        node.start()
+    cluster.until(lambda: first.connections() == 1)
+    first.apply_layout(2, without=[removed])
+    first.cli("layout", "skip-dead-nodes", "--version", "2")
+    cluster.until(lambda: is_layout_stable(first) and is_layout_stable(second))
+
+    removed.start()
+    cluster.until_connected()
+    time.sleep(12)  # longer than a round of layout gossip
+    assert removed.asked("GetClusterLayout")["version"] == 1
+    assert first.log.read_text().count("could erase its data") == 1
+    with pytest.raises(ClientError):
+        files(cluster, removed)
+    removed.stop()
+    removed.tree = ROOT
+    removed.start()
+    cluster.until(lambda: "node_outdated" in troubles(removed))
+    removed.stop()
+    removed.cli("export", "photos", str(tmp_path / "out"))
+    assert (tmp_path / "out" / "letter").read_bytes() == CONTENT

@@ -96,6 +96,10 @@ class LayoutHistory:
     def storage_nodes(self) -> tuple[NodeId, ...]:
         return tuple(sorted({node for version in self.active for node in version.storage_nodes}))
 
+    def former_nodes(self) -> set[NodeId]:
+        """Return the storage nodes of retired versions that have no role in an active one."""
+        return {node for one in self.retired for node in one.storage_nodes} - set(self.nodes())
+
     def ack_floor(self) -> int:
         """Return the oldest version under which a write may still be in flight on any node."""
         return self.trackers.least(Tracker.ACK, self.nodes(), self.floor)

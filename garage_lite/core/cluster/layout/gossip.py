@@ -18,7 +18,13 @@ from typing import Final
 from blake3 import blake3
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
-from garage_lite.core.errors import GarageLiteError, InvalidArgument, LayoutFork, NodeOutdated
+from garage_lite.core.errors import (
+    GarageLiteError,
+    InvalidArgument,
+    LayoutFork,
+    NodeOutdated,
+    StaleLayout,
+)
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.net.rpc.peers import Cluster
@@ -46,6 +52,7 @@ class LayoutGossip:
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._encoding: tuple[LayoutHistory, bytes] | None = None
+        self._withheld_from: set[NodeId] = set()
         cluster.endpoints.serve(ENDPOINT, self._on_exchange)
         layout.on_change(self._changed.set)
         layout.on_release(self._changed.set)
@@ -72,6 +79,7 @@ class LayoutGossip:
                 # The peer is still sent this history, and rejects it too.
                 with contextlib.suppress(LayoutFork):
                     await self._merge_from(node, reply)
+                self._refuse_if_withheld(node, reply)
                 merged = self._encoded()
                 await self._call(node, [_digest(merged), None if merged == reply else merged])
         except PeerFailed as error:
@@ -84,6 +92,17 @@ class LayoutGossip:
             raise
         if reply is None or node not in self._layout.forked_peers:
             self._agree_with(node)
+
+    def _refuse_if_withheld(self, node: NodeId, theirs: bytes) -> None:
+        if self._layout.withholds_from(node, LayoutHistory.decode(theirs)):
+            text = (
+                f"Node {node.hex()[:16]} was removed, and is not sent the new layout, because its"
+                " version could erase its data. Update it."
+            )
+            if node not in self._withheld_from:
+                self._withheld_from.add(node)
+                log.warning("%s", text)
+            raise StaleLayout(text)
 
     def _agree_with(self, node: NodeId) -> None:
         self._layout.forked_peers.pop(node, None)
@@ -111,7 +130,8 @@ class LayoutGossip:
             case [bytes() as digest, None, *_]:
                 mine = self._encoded()
                 if _digest(mine) != digest:
-                    return mine
+                    # Such a peer gets the history only from `exchange_with`, which sees its own.
+                    return None if self._layout.is_older_former_node(request.peer) else mine
                 self._agree_with(request.peer)
                 return None
             case [bytes(), bytes() as theirs, *_]:
@@ -158,6 +178,7 @@ class LayoutGossip:
         peers = sorted(self._cluster.peers.connected())
         for gone in self._layout.forked_peers.keys() - set(peers):
             del self._layout.forked_peers[gone]
+        self._withheld_from.intersection_update(peers)
         self._layout.outdated_peers.intersection_update(peers)
         self._layout.compared_peers.intersection_update(peers)
         await asyncio.gather(*(self._try_exchange(node) for node in peers))

@@ -191,6 +191,23 @@ class ClusterLayout:
         )
         return NodeOutdated(coded("layout.outdated", text, node=self.node.hex()[:16]))
 
+    def is_older_former_node(self, peer: NodeId) -> bool:
+        """Return whether a peer was removed, and runs a release that keeps no handover record."""
+        return not self.records_handovers(peer) and peer in self.history.former_nodes()
+
+    def withholds_from(self, peer: NodeId, theirs: LayoutHistory) -> bool:
+        """Return whether a peer must not learn of its removal, because it could erase its data.
+
+        Removed nodes that make up a read quorum are told, or they would keep serving old files.
+        """
+        known = theirs.current
+        removed = set(known.storage_nodes) - set(self.history.nodes())
+        return (
+            self.is_older_former_node(peer)
+            and peer in removed
+            and len(removed) < quorums(known.copies, self.mode).read
+        )
+
     def owns_block(self, block: BlockHash) -> bool:
         """Return whether an active version assigns the block to this node, or there is no layout
         yet."""
@@ -332,8 +349,7 @@ class ClusterLayout:
         """Raise InvalidArgument if a node's role would stop writes, or bring old rows back."""
         for node in planned.roles.keys() & self.forked_peers.keys():
             raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
-        former = {node for version in self.history.retired for node in version.storage_nodes}
-        former -= {self.node, *self.history.nodes()}
+        former = self.history.former_nodes() - {self.node}
         doubtful = self.outdated_peers | (former - self.compared_peers)
         outdated = sorted(doubtful.intersection(planned.storage_nodes))
         copies = min(planned.copies, planned.data_copies)
