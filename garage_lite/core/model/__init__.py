@@ -8,6 +8,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     ordering       the sort orders and the name search of the file browser
     system_files   the hidden files of Finder and Explorer
     former_names   the names that a renamed version has had
+    confirmation   which writes came after the confirmation of a job
     thumbnail_images  the images that are accepted as thumbnails
     block_lists    block-list pages, part lists, pending data and block references
     uploads        multipart uploads and their parts

@@ -10,8 +10,9 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.model.access.actions import PUT_OBJECT
 from garage_lite.core.model.access.conditions import IF_MATCH, IF_NONE_MATCH
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.file_dates import FILE_DATE, Headers, date_text
-from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.store.files.folder_names import spellings
 from garage_lite.core.store.files.rights import not_yours
@@ -162,21 +163,20 @@ class Writing(Scope):
         return await self.store.objects.delete_many(self.bucket, wanted)
 
     async def delete_older(
-        self, keys: Sequence[bytes], time_ms: int, clock: int, is_later: Callable[[int], bool]
+        self, keys: Sequence[bytes], confirmed: Confirmation
     ) -> list[NotTransferred | CallerError | None]:
-        """Delete the files that have not been written since a time, which `clock` gives by the
-        hybrid clock. `is_later` decides by their date about writes that have no such timestamp.
-        Return what kept each one, which can be AccessDenied.
+        """Delete the files that have not been written since a confirmation. Return what kept each
+        one, which can be AccessDenied.
 
         The bin shows them as one deletion.
         """
-        bucket, objects = self.bucket, self.store.objects
+        bucket, objects, time_ms = self.bucket, self.store.objects, confirmed.created_ms
         outcomes: dict[bytes, NotTransferred | CallerError] = {}
         wanted: list[DeleteKey] = []
         for key, version in zip(keys, await objects.heads(bucket.id, keys), strict=True):
             if not self.rights.permits(self.rights.facts("DeleteObject", key).load(version)):
                 outcomes[key] = not_yours()
-            elif version is not None and _is_written_after(version, clock, is_later):
+            elif version is not None and confirmed.is_before(version, self.store.clock):
                 outcomes[key] = NotTransferred(Reason.NEWER)
             elif version is not None:
                 # With versioning, a write in this very moment can only end up in the bin.
@@ -194,11 +194,3 @@ def _options(condition: WriteCondition | None) -> dict[str, str | None]:
     if condition is None:
         return {}
     return {IF_MATCH: condition.if_match, IF_NONE_MATCH: condition.if_none_match}
-
-
-def _is_written_after(version: ObjectVersion, clock: int, is_later: Callable[[int], bool]) -> bool:
-    """A conditional write has the clock value of its predecessor, and a rename keeps the date."""
-    stamp, renamed = version.timestamp, version.attributes.entries.get(RENAMED_FROM)
-    if renamed is not None:
-        return renamed.timestamp_us > clock
-    return stamp.clock > clock or (stamp.successor > 0 and is_later(version.mtime_ms))

@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.records import stored
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.following import Fate
@@ -17,10 +18,6 @@ from garage_lite.core.workers.runtime.job import JobState
 
 EXAMPLES_MAX: Final = 10
 """Maximum files of folders that a report names for each reason. All are counted."""
-_CLOCK_STEP_MS: Final = 1000
-"""A clock counts as set back if it has lost more than this."""
-_STARTUP_MS: Final = 60_000
-"""A node may have taken uploads for this long before it resumes a job."""
 
 
 class Kind(StrEnum):
@@ -128,12 +125,9 @@ class Tally:
 
 @stored("state position total done", transient="key_account")
 @dataclass(slots=True)
-class Record:
+class Record(Confirmation):
     id: str
     request: Request
-    created_ms: int
-    created_clock: int
-    """A timestamp of the hybrid clock. Later versions were written after the confirmation."""
     owner_name: str = ""
     audited: dict[str, Any] = field(default_factory=dict)
     """The names in the job's entry of the audit log."""
@@ -144,6 +138,7 @@ class Record:
     total: Tally = field(default_factory=Tally)
     cost: Cost = Cost()
     done: Tally = field(default_factory=Tally)
+    """It may lack the files of the last seconds before an interruption."""
     fates: dict[str, str] = field(default_factory=dict)
     """See `Plan.pack`."""
     access: list[list[str]] = field(default_factory=list)
@@ -152,36 +147,12 @@ class Record:
     """The fields of `LeftBehind`, if versions have stayed under the old names."""
     stop: Stop | None = None
     message: str = ""
-    was_interrupted: bool = False
-    """If so, `done` may lack the files of the last seconds before that."""
     unmerged: list[str] = field(default_factory=list)
     """See `Plan.unmerged`."""
     left: list[int] = field(default_factory=list)
     """The selection's items that still had files when a move stopped."""
-    launched_us: int = 0
-    """When the job started or resumed, on the monotonic clock."""
-    behind_ms: list[int] = field(default_factory=list)
-    """The first and the last time that the clock has shown since it was set back, if it was."""
     key_account: str = ""
     """The account of the key that asked, if a key did. It comes from the catalog."""
-
-    def note_time(self, now_ms: int, monotonic_us: int) -> None:
-        """Notice a clock that has been set back to before the confirmation."""
-        first_ms = now_ms - (monotonic_us - self.launched_us) // 1000
-        if first_ms < self.created_ms - _CLOCK_STEP_MS:
-            first_ms -= _STARTUP_MS if self.was_interrupted else 0
-            times = [*self.behind_ms, first_ms, now_ms + _CLOCK_STEP_MS]
-            self.behind_ms = [min(times), max(times)]
-
-    def is_later(self, time_ms: int, now_ms: int) -> bool:
-        """Return whether a write with this date may have come after the confirmation.
-
-        The hybrid clock has passed the dates that earlier writes got from a clock that was ahead.
-        """
-        if self.behind_ms and self.behind_ms[0] <= time_ms <= self.behind_ms[1]:
-            return True
-        is_known = now_ms < time_ms <= self.created_clock // 1000
-        return time_ms > self.created_ms and not is_known
 
     @property
     def owner(self) -> str:

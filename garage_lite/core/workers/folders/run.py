@@ -130,10 +130,6 @@ class Run:
         done, total = self.record.done, self.record.total
         return f"{done.files} of {format_count(total.files, 'file')}, {done.failed} failed"
 
-    def note_time(self) -> None:
-        clock = self._services.store.clock
-        self.record.note_time(clock.now_ms(), clock.monotonic_us())
-
     def cancel(self) -> None:
         if self.record.phase is not Phase.SETTLING and self.record.stop is None:
             self.record.stop = Stop.CANCELED

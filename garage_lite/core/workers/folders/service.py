@@ -92,7 +92,8 @@ class FolderJobs:
     def draft(self, request: Request) -> Run:
         """Return a job that has not started, to be checked and previewed."""
         id_, account = self.services.storage.entropy.token(8).hex(), self._key_account(request)
-        return Run(self.services, Record(id_, request, 0, 0, key_account=account))
+        record = Record(id_, request, key_account=account, created_ms=0, created_clock=0)
+        return Run(self.services, record)
 
     def _key_account(self, request: Request) -> str:
         return self.services.store.catalog.account_of_key(request.principal.id)
@@ -182,7 +183,7 @@ class FolderJobs:
             partial(self._finish, run),
             progress=run.progress,
             delays_restart=True,
-            sample=run.note_time,
+            sample=partial(record.note_time, self.services.storage.clock),
             save=partial(self._save, record),
         )
         self._runner.start_job(run.job)

@@ -105,9 +105,7 @@ class Task(ABC):
 
     def is_later(self, time_ms: int) -> bool:
         """Return whether a write with this date may have come after the job's confirmation."""
-        clock = self.files.store.clock
-        self._record.note_time(now_ms := clock.now_ms(), clock.monotonic_us())
-        return self._record.is_later(time_ms, now_ms)
+        return self._record.is_before_date(time_ms, self.files.store.clock)
 
     def is_named(self, key: bytes) -> bool:
         """Return whether a file was selected by its own name."""
@@ -315,9 +313,7 @@ class Deletion(Task):
         return Cost()
 
     async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
-        keys, record = [each.key for each in entries], self._record
-        confirmed = record.created_ms, record.created_clock
-        return [*await self.files.delete_older(keys, *confirmed, self.is_later)]
+        return [*await self.files.delete_older([each.key for each in entries], self._record)]
 
 
 class Restoring(Task):
