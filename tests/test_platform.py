@@ -10,6 +10,8 @@ import pytest
 
 from garage_lite import system
 from garage_lite.cli.shell.tables import format_time
+from garage_lite.core.disk.fs.attributes import set_date_if_allowed
+from garage_lite.web.s3.archive import zip_stream
 
 
 @pytest.fixture
@@ -34,6 +36,28 @@ def test_the_offset_is_right_beyond_2038(paris_with_32_bits, year):
     start = int(datetime(year, 1, 1, 12, tzinfo=UTC).timestamp())
     for seconds in range(start, start + 365 * 86_400, 86_400):
         assert system.offset_ms(seconds * 1000) == paris_with_32_bits(seconds).tm_gmtoff * 1000
+
+
+def test_a_zip_takes_a_date_beyond_2038(paris_with_32_bits, monkeypatch):
+    class Narrow(datetime):
+        fromtimestamp = None
+
+        def astimezone(self, zone=None):
+            if zone is None:
+                time.localtime(self.timestamp())
+            return super().astimezone(zone)
+
+    monkeypatch.setattr(zip_stream, "datetime", Narrow)
+    # 7 May 2040 at 12:40 in Paris, and the first day that the format has
+    assert zip_stream._dos_time(2_220_000_000_000, None) == (0x6500, 0x78A7)
+    assert zip_stream._dos_time(-3_000_000_000_000, None) == (0, 0x21)
+
+
+def test_an_export_goes_on_without_a_date_beyond_time_t(tmp_path):
+    with (tmp_path / "file").open("wb") as file:
+        set_date_if_allowed(file.fileno(), 10**9)
+        set_date_if_allowed(file.fileno(), 2**63 * 10**9)
+    assert (tmp_path / "file").stat().st_mtime == 1
 
 
 def test_a_time_beyond_2038_is_shown(paris_with_32_bits):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -107,7 +107,7 @@ def time_text(
     language: str, unix_ms: int, *, with_seconds: bool = False, day_first: bool = False
 ) -> str:
     """Format a date and time in UTC, because the server does not know the browser's time zone."""
-    when = datetime.fromtimestamp(unix_ms // 1000, UTC)
+    when = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=unix_ms // 1000)
     month = _MONTHS[language].split()[when.month - 1]
     day = f"{when.day} {month}" if day_first or language == "fr" else f"{month} {when.day},"
     clock = f"{when:%H:%M:%S}" if with_seconds else f"{when:%H:%M}"

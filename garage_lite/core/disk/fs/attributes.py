@@ -43,6 +43,8 @@ def set_date_if_allowed(descriptor: int, time_ns: int) -> None:
     """Set a file's date. Raises OSError for a failure, but not for a refusal."""
     try:
         os.utime(descriptor, ns=(time_ns, time_ns))
+    except OverflowError:  # A time_t of 32 bits refuses dates after 2038.
+        return
     except OSError as error:
         if error.errno not in _REFUSED_ERRNOS:
             raise

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from datetime import datetime, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final
 from zlib import compressobj, crc32, decompressobj
 
@@ -154,7 +154,9 @@ def _time_fields(seconds: int) -> bytes:
 
 def _dos_time(modified_ms: int, zone: tzinfo | None) -> tuple[int, int]:
     """Some extractors, such as Python's, read only this local time."""
-    when = datetime.fromtimestamp(modified_ms // 1000, zone).replace(tzinfo=None)
+    when = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=modified_ms)
+    near = when if 1970 < when.year < 2038 else when.replace(year=2036)  # time_t may have 32 bits
+    when = when.astimezone(zone or near.astimezone().tzinfo).replace(tzinfo=None)
     when = min(max(when, datetime(1980, 1, 1)), datetime(2107, 12, 31))
     day = (when.year - 1980) << 9 | when.month << 5 | when.day
     return when.hour << 11 | when.minute << 5 | when.second // 2, day

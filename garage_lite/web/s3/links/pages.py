@@ -14,7 +14,7 @@ from __future__ import annotations
 import hashlib
 import re
 from base64 import b64encode
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from html import escape
 from pathlib import Path
 from typing import Final
@@ -89,7 +89,7 @@ class Pages:
     def until(self, unix_ms: int) -> str:
         """Return the note on a link's end. Its script replaces UTC with the visitor's time zone."""
         text = time_text(self.language, unix_ms, day_first=self._is_day_first)
-        when = datetime.fromtimestamp(unix_ms // 1000, UTC).isoformat()
+        when = (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=unix_ms // 1000)).isoformat()
         time = f'<time datetime="{when}">{text}</time>'
         note = self.t("sharing.until", when="\0").replace("\0", time)
         return f"<small>{note}</small><script>{_TIMES_SCRIPT}</script>"
