@@ -17,11 +17,9 @@ from garage_lite.privileged.protocol import Refused, Volume
 from garage_lite.privileged.volumes import LABEL as BACKUP_LABEL
 from garage_lite.privileged.volumes import Volumes
 
-_FILE_SYSTEMS: Final = ("ext2", "ext3", "ext4", "exfat", "ntfs")
 _THREAD: Final = "folder-reader"
-_FEATURES_AT: Final = 1024 + 0x60
-_NEEDS_RECOVERY: Final = 4
-"""The place of `s_feature_incompat` on an ext4 device, and its bit for an unfinished journal."""
+_JOURNALS: Final = {"ext3": (0x460, 4), "ext4": (0x460, 4), "btrfs": (0x10060, 2**64 - 1)}
+"""The offset and bits that show an unfinished journal: `s_feature_incompat`, or `log_root`."""
 
 
 def is_reading() -> bool:
@@ -50,7 +48,7 @@ class ImportDisks:
         return [
             each
             for each in self._volumes.all()
-            if each.kind == "usb" and each.file_system in _FILE_SYSTEMS and each.disk not in taken
+            if each.kind == "usb" and each.disk not in taken
             # This service's sandbox hides some mounts, such as that of /home.
             if each.mounted_at or self._system.is_free(f"/dev/{each.name}")
         ]
@@ -60,16 +58,20 @@ class ImportDisks:
         found = [each for each in self.all() if each.id == id]
         if len(found) != 1:
             raise Refused("changed", f"the volume {id} is no longer connected")
-        volume, device = found[0], f"/dev/{found[0].name}"
+        volume, device, path = found[0], f"/dev/{found[0].name}", self._mounts + id
         self._stop_reader(id)
-        is_unclean = volume.file_system.startswith("ext") and bool(
-            self._system.read_start(device, 2048)[_FEATURES_AT] & _NEEDS_RECOVERY
-        )
-        if not volume.mounted_at:
+        at, bits = _JOURNALS.get(volume.file_system, (0, 0))
+        unclean = int.from_bytes(self._system.read_start(device, at + 8)[at:], "little") & bits > 0
+        if (is_xfs := volume.file_system == "xfs") or not volume.mounted_at:
+            self._volumes.unmount(path)
             # On a writable device, even a read-only ext4 deletes orphans and records errors.
             self._disks.run_checked("blockdev", "--setro", device)
-            self._volumes.mount_read_only(volume, self._mounts + id, may_replay=False)
-        reader = FolderReader(self._mounts + id)
+            try:  # XFS shows an unfinished journal only by refusing a read-only device.
+                self._volumes.mount_read_only(volume, path, may_replay=is_xfs)
+            except Refused:
+                self._volumes.mount_read_only(volume, path, may_replay=False)
+                unclean |= is_xfs
+        reader = FolderReader(path)
         with ExitStack() as unused:
             unused.push(reader.resources)
             if reader.is_empty():  # So is the mount point of a disk that was just unplugged.
@@ -78,7 +80,7 @@ class ImportDisks:
         thread = threading.Thread(target=reader.serve, name=_THREAD, daemon=True)
         thread.start()
         self._readers[id] = reader, thread
-        return {"secret": reader.secret, "is_unclean": is_unclean}
+        return {"secret": reader.secret, "is_unclean": unclean}
 
     def close(self, id: str) -> None:
         """Undo `open`, also if that failed or the disk has been unplugged since."""

@@ -115,6 +115,9 @@ class Volumes:
         unit = backup_unit(path, uuid, self._driver(file_system), self._options(file_system))
         self._disks.enable_mount(path, unit)
         folder = f"{path}/{BACKUPS}"
+        mounts = self._system.read("/proc/self/mountinfo") if file_system == "ntfs" else ""
+        if re.search(rf" {re.escape(path)} .* - \S+ \S+ ro\b", mounts):
+            raise Refused("hibernated")
         self._disks.make_folder(folder, has_owners=file_system in _WITH_OWNERS)
         return folder
 
@@ -127,7 +130,7 @@ class Volumes:
         options = "noatime,nosuid,nodev,noexec"
         if file_system in _WITHOUT_OWNERS:
             options += f",uid={self._owner.uid},gid={self._owner.gid},umask=0077"
-        return options
+        return f"{options},utf8" if file_system == "vfat" else options
 
     def _require(self, id: str) -> tuple[Volume, str]:
         found = [each for each in self._find() if each[0].id == id]

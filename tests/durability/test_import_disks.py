@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from garage_lite.privileged.commands import LocalSystem
+from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.services.transfer.importing.record import FolderAccess
 from garage_lite.services.transfer.importing.service import Imports
 from tests.durability.small_disk import small_disk
@@ -28,6 +28,8 @@ KINDS = {
     "ext4": (["mkfs.ext4", "-q"], "ext4"),
     "ntfs": (["mkntfs", "-qFf"], "ntfs-3g"),
     "exfat": (["mkfs.exfat"], "exfat-fuse"),
+    "xfs": (["mkfs.xfs", "-q"], "xfs"),
+    "btrfs": (["mkfs.btrfs", "-q"], "btrfs"),
 }
 FILES = {f"Été/{number}.jpg": os.urandom(70_000) for number in range(8)}
 
@@ -46,7 +48,10 @@ class LoopBox(SimBox):
             system(*words[:2], self.device)
         elif words[0] == "systemd-mount":
             os.makedirs(words[-1], exist_ok=True)
-            system(*self.mount, words[-3], words[-1])
+            try:
+                system(*self.mount, words[-3], words[-1])
+            except subprocess.CalledProcessError as error:
+                return CommandResult(1, "", error.stderr)
         elif words[:2] == ("systemctl", "stop"):
             system("umount", "--lazy", self.disks["sda"].mounted)
         return super().run(*words, **options)
@@ -58,9 +63,9 @@ class LoopBox(SimBox):
 @contextlib.asynccontextmanager
 async def plugged_in(site, kind, *, ejected=True):
     require_root("mount a disk")
-    require_programs("mkntfs", "mkfs.exfat", "mount.exfat-fuse")
+    require_programs("mkntfs", "mkfs.exfat", "mount.exfat-fuse", KINDS[kind][0][0])
     image, top = site.folder.with_name("image"), site.folder
-    image.write_bytes(bytes(32 << 20))
+    image.write_bytes(bytes({"xfs": 300, "btrfs": 128}.get(kind, 32) << 20))
     system(*KINDS[kind][0], image)
     with contextlib.ExitStack() as stack:
         box = LoopBox(kind, system("losetup", "-f", "--show", image))
@@ -76,6 +81,8 @@ async def plugged_in(site, kind, *, ejected=True):
             with (top / "orphan").open("wb"):
                 (top / "orphan").unlink()
                 system("sync", "-f", top)
+                (top / "Été/1.jpg").touch()
+                system("sync", top / "Été/1.jpg")
                 pulled = image.read_bytes()
         system("umount", top)
         if not ejected:
@@ -89,7 +96,10 @@ async def plugged_in(site, kind, *, ejected=True):
         assert system("blockdev", "--getro", box.device) == "0"
 
 
-@pytest.mark.parametrize(("kind", "ejected"), [*((kind, True) for kind in KINDS), ("ext4", False)])
+@pytest.mark.parametrize(
+    ("kind", "ejected"),
+    [*((kind, True) for kind in KINDS), *((kind, False) for kind in ("ext4", "xfs", "btrfs"))],
+)
 async def test_a_disk_is_copied_and_no_byte_of_it_changes(site, kind, ejected):
     async with plugged_in(site, kind, ejected=ejected) as (image, _, access):
         before = hashlib.sha256(image.read_bytes()).digest()
@@ -113,7 +123,11 @@ async def test_an_unplugged_disk_is_not_complete(site, kind, monkeypatch):
 
         before_reading(monkeypatch, unplug)
         await site.start(access)
-        assert (await site.ended()).error.code == "import.unplugged"
+        record = await site.ended()
+        if kind == "btrfs":  # Its device number names no disk, so each file fails by itself.
+            assert not record.is_complete and failures(record)
+        else:
+            assert record.error.code == "import.unplugged"
 
 
 async def test_the_disk_is_mounted_again_after_a_reboot(site, monkeypatch):

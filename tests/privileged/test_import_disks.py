@@ -32,3 +32,12 @@ def test_a_disk_of_the_machine_is_refused(fields, files):
     with pytest.raises(Refused):
         imports.open(_id(own.uuid))
     assert {words[0] for words in box.ran} == {"lsblk"}
+
+
+@pytest.mark.parametrize("kind", ["vfat", "xfs", "btrfs", "f2fs"])
+def test_every_file_system_that_can_be_mounted_is_offered(kind):
+    box = SimBox(SimDisk("sda", file_system=kind, uuid="12AB-34CD"))
+    volumes = Volumes(disks := Disks(box, Owner(997, 996)))
+    (volume,) = ImportDisks(disks, volumes).all()
+    volumes.mount_read_only(volume, "/srv/import", may_replay=False)
+    assert (",utf8" in box.ran[-1][-3]) == (kind == "vfat")

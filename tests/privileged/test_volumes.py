@@ -95,3 +95,15 @@ def test_looking_for_backups_does_not_replay_an_internal_disk_s_journal(transpor
     volumes.inspect(volumes.all()[0].id)
     (mount,) = (words for words in box.ran if words[0] == "systemd-mount")
     assert ("noload" not in " ".join(mount)) is replays
+
+
+def test_a_hibernated_disk_is_told_from_a_read_only_sandbox():
+    box = SimBox(SimDisk("sda", file_system="ntfs", uuid="12AB34CD"))
+    volumes = Volumes(Disks(box, Owner(997, 996)))
+    (disk,) = volumes.all()
+    mount = f"51 30 8:1 / /srv/backup-{disk.id} ro,nosuid master:7 - fuseblk /dev/sda1"
+    box.files["/proc/self/mountinfo"] = f"{mount} rw,user_id=0\n"
+    volumes.attach(disk.id)
+    box.files["/proc/self/mountinfo"] = f"{mount} ro,user_id=0\n"
+    with pytest.raises(Refused, match="hibernated"):
+        volumes.attach(disk.id)
