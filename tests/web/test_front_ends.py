@@ -177,6 +177,8 @@ def test_ranges_and_conditions(home, asked, status, bounds):
     known = {"etag": home.stored["etag"], "date": home.stored["last-modified"]}
     headers = {name: value.format(**known) for name, value in asked.items()}
     replies = home.read("in/file", headers)
+    if is_by_date := "{date}" in asked.values():
+        assert replies.pop("WebDAV").status == 200  # A drive has the file's own date.
     assert same({name: reply.status for name, reply in replies.items()}) == status
     ranges = {name: reply.headers.get("content-range") for name, reply in replies.items()}
     expected = {206: bounds and f"bytes {bounds[0]}-{bounds[1] - 1}/100000", 416: "bytes */100000"}
@@ -184,9 +186,12 @@ def test_ranges_and_conditions(home, asked, status, bounds):
     for name, reply in replies.items() if bounds else ():
         assert reply.body == CONTENT[slice(*bounds)], name
         assert status == 304 or reply.headers["x-amz-meta-mtime"] == "1000000000", name
-        assert [reply.headers["etag"], reply.headers["last-modified"]] == [*known.values()], name
+        date = "Sun, 09 Sep 2001 01:46:40 GMT" if name == "WebDAV" else known["date"]
+        assert [reply.headers["etag"], reply.headers["last-modified"]] == [known["etag"], date]
     if "Range" not in asked:  # A website ignores the range of a HEAD request, as Garage's does.
         heads = home.read("in/file", headers, "HEAD")
+        if is_by_date:
+            assert heads.pop("WebDAV").status == 200
         assert same({name: (one.status, one.body) for name, one in heads.items()}) == (status, b"")
 
 
@@ -194,11 +199,15 @@ def test_ranges_and_conditions(home, asked, status, bounds):
 def test_a_resumed_download_never_joins_two_versions(home, validator):
     about = {"x-amz-meta-mtime": "1000000000"}
     home.owner("PUT", "in/replaced", about, b"A" * 5000)
-    first = same({k: v.headers[validator] for k, v in home.read("in/replaced", {}).items()})
+    given = {k: v.headers[validator] for k, v in home.read("in/replaced", {}).items()}
+    of_drive, first = given.pop("WebDAV"), same(given)
     if validator == "last-modified":
         until(lambda: time.time() > parsedate_to_datetime(first).timestamp() + 1)
     home.owner("PUT", "in/replaced", about, b"B" * 5000)
     replies = home.read("in/replaced", {"Range": "bytes=2500-", "If-Range": first})
+    replies["drive"] = home.dav(
+        "GET", "in/replaced", {"Range": "bytes=2500-", "If-Range": of_drive}
+    )
     assert same({name: (one.status, one.body) for name, one in replies.items()}) == (
         200,
         b"B" * 5000,

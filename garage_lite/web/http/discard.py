@@ -8,6 +8,7 @@ the time and the size are limited, and a full listener evicts such connections.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -26,7 +27,9 @@ STEP_SECONDS_MAX: Final = 5.0
 """The client must send each `STEP_BYTES` within this time."""
 
 
-async def discard_body(connection: BoundedConnection, body: StreamReader) -> None:
+async def discard_body(
+    connection: BoundedConnection, body: StreamReader, observe: Callable[[bytes], object] = len
+) -> None:
     """Return when the body has ended or failed, or a limit is reached.
 
     aiohttp closes the connection afterwards unless the body has ended.
@@ -43,5 +46,6 @@ async def discard_body(connection: BoundedConnection, body: StreamReader) -> Non
             step_end = discarded + STEP_BYTES
             async with asyncio.timeout_at(min(deadline, now() + STEP_SECONDS_MAX)):
                 while not body.is_eof() and discarded < step_end:
-                    discarded += len(await body.readany())
+                    observe(data := await body.readany())
+                    discarded += len(data)
     connection.is_discarding = False

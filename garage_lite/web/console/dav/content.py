@@ -15,19 +15,20 @@ from garage_lite.core.errors import (
     PreconditionFailed,
 )
 from garage_lite.core.limits import OBJECT_BYTES_MAX
-from garage_lite.core.model.file_dates import FILE_DATE_HEADER, Headers
+from garage_lite.core.model.file_dates import FILE_DATE_HEADER, Headers, file_date_ms
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.store.files.reading import File
 from garage_lite.core.store.files.tree import EmptyBody, Name, Tree
 from garage_lite.core.store.objects.sse_c import check_key
 from garage_lite.web.console.dav.errors import DavError
-from garage_lite.web.console.dav.request import DavRequest
+from garage_lite.web.console.dav.request import REPEAT_SECONDS, DavRequest, SeenBody, is_microsoft
 from garage_lite.web.console.objects.download import inline_type
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.media_types import UNKNOWN, media_type
 from garage_lite.web.s3.body.integrity import parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody
 from garage_lite.web.s3.protocol.delivery import attachment, delivery_of, file_headers
+from garage_lite.web.s3.protocol.headers import http_date
 
 _DATE: Final = re.compile(r"-?[0-9]{1,10}(\.[0-9]{1,9})?")
 _IS_FOLDER: Final = "This is a folder. Open its address in a file manager or a WebDAV app."
@@ -56,13 +57,20 @@ async def _download(request: DavRequest, files: Tree, file: File) -> HttpRespons
     """This is the console's origin, so no file gets a type that a browser would run."""
     key, version = file
     check_key(version.meta.encryption, None)
-    delivery = delivery_of(request.header, version)
+    # Only the exact date of an upload identifies a version. An edit can keep a file's own date.
+    date_ms, header = file_date_ms(version.headers, version.mtime_ms), request.header
+    known = http_date(date_ms // 1000) if date_ms == version.mtime_ms else None
+    delivery = delivery_of(
+        lambda one: None if one == "if-modified-since" and header(one) != known else header(one),
+        request.dated(version),
+        with_range=known is not None or (header("if-range") or '"').startswith('"'),
+    )
     kind = media_type(dict(version.headers).get("content-type"), key)
     own = [
         ("Content-Type", inline_type(kind, as_text=False) or UNKNOWN),
         ("Content-Disposition", attachment(key.decode().rpartition("/")[2])),
     ]
-    reply = delivery.response(own + file_headers(version))
+    reply = delivery.response(own + file_headers(version._replace(mtime_ms=date_ms)))
     reply.length = delivery.end - delivery.start
     if request.http.method == "GET" and reply.status != 304:
         reply.stream = await files.read(file, delivery.start, delivery.end)
@@ -88,10 +96,26 @@ class _Upload(RequestBody):
         declared = parse_declared_body({"content-length": "0", **digest}, "UNSIGNED-PAYLOAD")
         declared = declared._replace(size=None if length is None else int(length))
         super().__init__(http.payload, declared, None, http.send_continue)
-        self._request, self._name = request, name
+        self._request, self._name, self._seen = request, name, SeenBody()
+        self._challenged = [each for each in request.challenged if each.until_s > request.now_s]
+        if not name.exists:  # An unseen body may have been empty, and Windows begins with one.
+            begins = length == "0" and is_microsoft(http.headers)
+            self._challenged = [each for each in self._challenged if each.size and not begins]
+
+    async def read(self) -> bytes:
+        self._seen.add(data := await super().read())
+        return data
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         self._request.require_unlocked(self._name)  # The upload may have taken hours.
+        expected = [each for each in self._challenged if each.size > 1 or not size]
+        for each in self._challenged:
+            if not size:  # The client's stream is exhausted, so any later content is a new save.
+                each.size, each.start, each.until_s = 1, b"", self._request.now_s + REPEAT_SECONDS
+            elif size >= each.size and self._seen.start.startswith(each.start):
+                each.until_s = 0  # It has been repeated whole.
+        if expected and all(each.until_s for each in expected):
+            raise DavError(400, "After its login, the app sent only part of the file. Save again.")
         return super().finish(size, digests)
 
 

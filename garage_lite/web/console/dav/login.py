@@ -157,7 +157,7 @@ class Logins:
         digest = f'Digest realm="{REALM}", nonce="{nonce}", algorithm=MD5, qop="auth"'
         offers = [f"{digest}, stale=true" if is_stale else digest]
         if request.headers.get("User-Agent", "").startswith("gvfs/"):
-            offers = []  # After a stale nonce it repeats a PUT with no body, and empties the file.
+            offers = []  # It can't repeat a PUT after a stale nonce, so that save would be lost.
         if not is_microsoft(request.headers) and await self._allows_basic(request):
             offers.append(f'Basic realm="{REALM}"')
         if not offers:

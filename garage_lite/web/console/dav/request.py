@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, NamedTuple
 from urllib.parse import quote_from_bytes, unquote_to_bytes
@@ -14,6 +14,8 @@ from garage_lite.core.errors import KeyTooLong, NoSuchBucket, PreconditionFailed
 from garage_lite.core.limits import KEY_BYTES_MAX, KIB, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.access.actions import PUT_OBJECT
 from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.file_dates import file_date_ms
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.tree import Name, Tree, has_no_path
@@ -31,10 +33,11 @@ from garage_lite.web.http.origin import joined
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
-from garage_lite.web.s3.protocol.headers import read_condition, write_condition
+from garage_lite.web.s3.protocol.headers import parse_http_date, read_condition, write_condition
 from garage_lite.web.s3.protocol.xml import Element, MalformedXml, parse
 
 DOCUMENT_BYTES_MAX: Final = 64 * KIB
+REPEAT_SECONDS: Final = 600
 DAV: Final = "DAV: "
 """The start of the parsed names in WebDAV's namespace."""
 XML_TYPE: Final = ("Content-Type", "application/xml; charset=utf-8")
@@ -91,6 +94,20 @@ def place_of(files: Tree, key: bytes) -> bytes:
     return (b"%b/%b" % (files.bucket.id.hex().encode(), key)).removesuffix(b"/") + b"/"
 
 
+@dataclass(slots=True)
+class SeenBody:
+    """A PUT's body. After a login challenge, some clients send only what is left of it."""
+
+    origin: int = 0  # a hash of the client and the path
+    until_s: float = 0
+    size: int = 0
+    start: bytes = b""
+
+    def add(self, data: bytes) -> None:
+        self.size += len(data)
+        self.start += data[: 256 - len(self.start)]
+
+
 class DavRequest:
     def __init__(
         self, node: AttachedNode, locks: Locks, http: HttpExchange, key: AccessKey, by: Principal
@@ -98,6 +115,7 @@ class DavRequest:
         self.node, self.locks, self.http, self.key, self.principal = node, locks, http, key, by
         self.header = joined(http.headers)
         self.target = Target.parse(http.target)
+        self.challenged: list[SeenBody] = []
         self.held: set[Lock] = set()
         """The locks that the request has shown to be its own."""
 
@@ -164,6 +182,12 @@ class DavRequest:
         found = {test.value for each in self._lists for test in each.tests if not test.is_etag}
         return found | {(self.header("lock-token") or "").strip("<> ")}
 
+    def dated(self, version: ObjectVersion) -> ObjectVersion:
+        """For If-Unmodified-Since, an upload is a change unless the client knows its date."""
+        date_ms = file_date_ms(version.headers, version.mtime_ms)
+        is_known = parse_http_date(self.header("if-unmodified-since")) in (None, date_ms // 1000)
+        return version._replace(mtime_ms=date_ms if is_known else max(date_ms, version.mtime_ms))
+
     def condition(self, name: Name) -> WriteCondition | None:
         """Return what the store must check again when it commits a change of this file."""
         found = write_condition(self.header) or WriteCondition()
@@ -180,8 +204,8 @@ class DavRequest:
             self._take_locks(each)
         if (asked := read_condition(self.header)) is not None:
             if name.version is not None:
-                outcome, _ = replace(asked, if_modified_since=None).outcome(name.version)
-                holds = outcome is ConditionOutcome.PROCEED
+                asked = replace(asked, if_modified_since=None)
+                holds = asked.outcome(self.dated(name.version))[0] is ConditionOutcome.PROCEED
             elif name.is_folder:
                 holds = asked.if_match in (None, ANY) and asked.if_none_match != ANY
             else:

@@ -6,6 +6,7 @@ The response is written as S3's are, straight to the transport, so a download co
 from __future__ import annotations
 
 import logging
+from collections import deque
 from contextlib import closing
 from typing import Final, cast
 
@@ -22,7 +23,7 @@ from garage_lite.web.console.dav import content, locking, moves, properties
 from garage_lite.web.console.dav.errors import DavError, error_response
 from garage_lite.web.console.dav.locks import Locks
 from garage_lite.web.console.dav.login import Logins
-from garage_lite.web.console.dav.request import DavRequest, is_finder
+from garage_lite.web.console.dav.request import REPEAT_SECONDS, DavRequest, SeenBody, is_finder
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
 from garage_lite.web.http.discard import discard_body
@@ -84,12 +85,14 @@ class Drive:
     def __init__(self, console: Console) -> None:
         self._console, self._logins = console, Logins(console)
         self._locks = Locks(console.entropy.token(3))
+        self._challenged = deque[SeenBody](maxlen=2048)  # Each takes up to 500 bytes.
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         http, node, clock = exchange_of(request), self._console.node, self._console.clock
         request[KEY], begun_us = NOBODY, clock.monotonic_us()
+        origin = hash((request.get(ADDRESS), request.headers.get("User-Agent"), request.path))
         try:
-            reply = await self._handle(request, http)
+            reply = await self._handle(request, http, origin)
         except Exception as error:
             if isinstance(error, ConnectionError) and has_left(request):
                 raise
@@ -99,7 +102,7 @@ class Drive:
         if reply.status == 405 or request.method == "OPTIONS":
             reply.headers.append(_ALLOW)
         ready_us = clock.monotonic_us() - begun_us
-        response = await self._send(request, http, reply)
+        response = await self._send(request, http, reply, origin)
         if node is not None:
             counts = node.history.console_requests
             counts.record(("webdav",), reply.status, ready_us)
@@ -108,10 +111,13 @@ class Drive:
         return response
 
     async def _send(
-        self, request: web.BaseRequest, http: HttpExchange, reply: HttpResponse
+        self, request: web.BaseRequest, http: HttpExchange, reply: HttpResponse, origin: int
     ) -> web.StreamResponse:
         common = f"{_COMMON}Date: {http_date(self._console.clock.now_ms() // 1000)}\r\n"
         stays_open = http.may_keep_alive() and http.payload.exception() is None
+        seen = SeenBody(origin, self._console.now_s + REPEAT_SECONDS, request.content_length or 0)
+        if reply.status == 401 and http.method == "PUT" and request.body_exists:
+            self._challenged.append(seen)
         try:
             sent = await send(
                 http.protocol,
@@ -127,10 +133,13 @@ class Drive:
             request[NOTE], sent, stays_open = BROKEN_OFF, reply.streamed_bytes, False
         request[STREAMED] = reply.status, sent
         # Windows sends the whole body before it reads a refusal, also one that asks for the login.
-        await discard_body(cast(BoundedConnection, request.protocol), request.content)
+        connection = cast(BoundedConnection, request.protocol)
+        await discard_body(connection, request.content, len if seen.size else seen.add)
+        if not seen.size and request.content.is_eof():
+            seen.until_s = 0  # The file really is empty.
         return _Sent(reply.status, stays_open and request.content.is_eof())
 
-    async def _handle(self, request: web.BaseRequest, http: HttpExchange) -> HttpResponse:
+    async def _handle(self, request: web.BaseRequest, http: HttpExchange, by: int) -> HttpResponse:
         if request.path == "/":
             return HttpResponse()
         if (node := self._console.node) is None or not node.s3.has_layout():
@@ -148,6 +157,7 @@ class Drive:
         ORIGIN.set(EventOrigin(key.id, client.address or ""))
         principal = Principal(Kind.KEY, client, key.id)
         with closing(DavRequest(node, self._locks, http, key, principal)) as asked:
+            asked.challenged = [each for each in self._challenged if each.origin == by]
             return await handler(asked)
 
 
