@@ -14,6 +14,8 @@ from typing import ClassVar, Final, NamedTuple
 from urllib.parse import quote_from_bytes
 
 from garage_lite.core.limits import KIB, LIST_KEYS_MAX
+from garage_lite.core.model.access.actions import PUT_OBJECT
+from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.file_dates import file_date_ms
 from garage_lite.core.store.files.listing import START
 from garage_lite.core.store.files.tree import Name, Tree
@@ -131,14 +133,15 @@ class _Listing:
         if self._tags.keys().isdisjoint([_FREE, _USED]) or is_finder(self._request.http.headers):
             return
         quotas, trees = admin.storage.quotas, [files] if files else (await self._buckets()).values()
-        free = min(
-            [await free_data_bytes(admin), *(await quotas.room(files.bucket) if files else ())]
-        )
-        self._values[_FREE] = lambda entry: None if entry.etag else str(free)
+        # The top shows the account's own buckets, or else those in which the key can write.
+        own = [t for t in trees if t.bucket.documents.get(CREATOR) == self._request.key.account]
+        ok = (t for t in trees for f in t.rights.folders() if t.rights.may(PUT_OBJECT, f.encode()))
+        trees, disk = own or [*{*ok}] or trees, await free_data_bytes(admin)
+        free = max([min([disk, *await quotas.room(each.bucket)]) for each in trees], default=0)
         whole = {each.bucket.id for each in trees if each.rights.may_list(b"", deep=True)}
-        if whole:
-            used = sum(n.total_bytes for n in (await admin.buckets.counters_of([*whole])).values())
-            self._values[_USED] = lambda entry: None if entry.etag else str(used)
+        used = sum(n.total_bytes for n in (await admin.buckets.counters_of([*whole])).values())
+        self._values[_FREE] = lambda entry: None if entry.etag else str(free)
+        self._values[_USED] = lambda entry: None if entry.etag else str(used)
 
     async def _buckets(self) -> dict[str, Tree]:
         request, store, found = self._request, self._request.node.s3, dict[str, Tree]()
@@ -156,7 +159,6 @@ class _Listing:
         if request.target.bucket:
             name = await request.locate(request.target)
             name.files.require_shown(name)
-            await self._measure(name.files)
             names = {request.target: name}
         else:
             await self._measure(None)
@@ -165,6 +167,7 @@ class _Listing:
             names = {Target(one, b""): Name(buckets[one], b"", None, True) for one in buckets}
             depth = "0" if depth == "1" else depth
         for target, name in names.items():
+            await self._measure(name.files)
             self._values[_LOCKS] = self._locks_in(target.bucket, name.files)
             yield iter([_entry_of(target, name)])
             start: ListMarker | None = START if name.is_folder and depth != "0" else None
