@@ -154,7 +154,7 @@ async def restore_files(context: Context, api: Api) -> None:
     print_tallies(others, tallies, more, "Not restored")
     if names_file := job.get("namesFile"):
         print(f"\nOn the node, {printable(names_file)} names all that was skipped.")
-    if job["kept"]["objects"]:
+    if job["kept"]["objects"] and all(each["code"] != "later" for each in job["warnings"]):
         print("\nTo replace the objects that were kept, add --overwrite.")
     check_outcome(job, "object", "restored")
 

@@ -8,6 +8,7 @@ from garage_lite.cli.remote.access import switch_setting
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.tables import print_table
+from garage_lite.core.model.confirmation import LATER
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
@@ -72,7 +73,7 @@ async def empty(context: Context, api: Api) -> None:
     )
     for kept in total["keptExamples"]:
         print(printable(f"{kept['key']} ({kept['versionId']}): {kept['reason']}"))
-    if total["kept"]:
+    if any(each["reason"] != LATER for each in total["keptExamples"]):
         raise CommandFailed("The bucket is not empty, because locked versions can't be deleted.")
     if not total["empty"]:
         raise CommandFailed(

@@ -12,6 +12,7 @@ from typing import Final
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import ClockInsane, Unavailable
 from garage_lite.core.hlc import HybridClock
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.ports import Clock
@@ -59,6 +60,12 @@ class Timestamps:
             await self._replica.apply([bound], self._clock.now_ms(), None, True)
             self.bound_written(bound)
         return stamp
+
+    def confirmation(self) -> Confirmation:
+        """Return a confirmation that is given now. This works on a full disk and with any clock."""
+        clock = self._clock
+        stamp, started_us = max(self.newest, clock.now_us() - 1), clock.monotonic_us()
+        return Confirmation(created_ms=clock.now_ms(), created_clock=stamp, launched_us=started_us)
 
     def raised_bound(self) -> Update | None:
         """Return the row that the next write must include, if the persisted bound was passed.

@@ -13,10 +13,13 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from garage_lite.core.crdt import LwwMap
+from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.model.objects import IMPORTED, RENAMED_FROM
 from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.coded import coded
 
+LATER: Final = coded("job.later", "The file was written or deleted after you confirmed.")
 _CLOCK_STEP_MS: Final = 1000
 """A clock counts as set back if it has lost more than this."""
 _STARTUP_MS: Final = 60_000
@@ -80,3 +83,13 @@ class Confirmation:
         return stamp.clock > self.created_clock or (
             stamp.successor > 0 and self.is_before_date(write.mtime_ms, clock)
         )
+
+    def is_recent(self, write: Write, clock: Clock) -> bool:
+        """Like `is_before`, but False for what a wrong clock has dated in the future. A job that
+        never resumes by itself uses this, or a bucket with such a file could never be emptied."""
+        now_us = max(clock.now_ms(), self.created_ms) * 1000
+        if too_far_ahead(write.mtime_ms * 1000, now_us):
+            return False
+        if too_far_ahead(write.timestamp.clock, max(now_us, self.created_clock)):
+            return self.is_before_date(write.mtime_ms, clock)
+        return self.is_before(write, clock)

@@ -134,6 +134,7 @@ class BucketJob(ABC):
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
         self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
         self.bucket, self.is_preview, self._services = bucket, preview, services
+        self.confirmed = services.objects.storage.tables.timestamps.confirmation()
 
     @abstractmethod
     async def run(self) -> None:
@@ -230,6 +231,7 @@ class BucketJobs:
             partial(self._finish, new),
             progress=new.progress,
             delays_restart=True,
+            sample=partial(new.confirmed.note_time, self.services.clock),
             save=None if new.is_preview else partial(self._save, new),
             is_cooperative=new.is_cooperative,
             stays_listed=True,

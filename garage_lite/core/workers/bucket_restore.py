@@ -18,6 +18,7 @@ from typing import Final
 
 from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.confirmation import LATER
 from garage_lite.core.model.object_lock.configuration import LockMode, default_retention
 from garage_lite.core.model.vault import former_locks
 from garage_lite.core.store.listing.pages import VersionListMarker
@@ -128,8 +129,11 @@ class RestoreJob(BucketJob):
             bucket = await self._step(confirm, _ATTEMPTS)
         # A write made with this state removes no version, even if versioning is suspended now.
         check_versioning(bucket)
+        is_recent = self.confirmed.is_recent(current, self._services.clock)
         try:
-            if action is RestoreAction.DELETE:
+            if is_recent and action is not RestoreAction.KEEP and not self.is_preview:
+                self.report.add_failure(current.key, LATER)
+            elif action is RestoreAction.DELETE:
                 if not self.is_preview:
                     await self._services.objects.delete(bucket, current.key)
                 self.deleted.add(current.key, current.size)

@@ -21,6 +21,7 @@ import msgpack
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import StorageFailed
+from garage_lite.core.ids import VersionId
 from garage_lite.core.model.file_dates import FILE_DATE, file_date_ms, redated
 from garage_lite.core.model.objects import (
     STANDARD,
@@ -34,7 +35,7 @@ from garage_lite.core.model.objects import (
     storage_class_of,
     thumbnail_of,
 )
-from garage_lite.core.model.rowkeys import KEY_END, object_row, timestamp_of
+from garage_lite.core.model.rowkeys import KEY_END, VersionTimestamp, object_row, timestamp_of
 from garage_lite.core.store.listing.key_range import KeyRange, first_at, past_stem
 
 _TAGS: Final = frozenset((TAG, TAG_WITH_ATTRIBUTES))
@@ -72,6 +73,7 @@ class VersionEntry(NamedTuple):
     mtime_ms: int
     storage_class: str = STANDARD
     attributes: LwwMap[Any] = LwwMap()
+    timestamp: VersionTimestamp = VersionTimestamp(0, 0, VersionId(b""))
 
 
 class ListMarker(NamedTuple):
@@ -326,6 +328,7 @@ class VersionPageBuilder:
             version.mtime_ms,
             storage_class_of(version.meta.headers),
             version.attributes,
+            version.timestamp,
         )
         self.page.entries.append(entry)
         self._last = VersionListMarker(self._name, version.timestamp.text)

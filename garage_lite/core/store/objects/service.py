@@ -67,7 +67,7 @@ from garage_lite.core.store.objects.sse_c import (
 from garage_lite.core.store.objects.sse_s3 import begin_encryption, is_encrypted_write
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.schema import Update
-from garage_lite.core.table.version_history import decode_versions
+from garage_lite.core.table.version_history import decode_versions, newest_live_version
 
 if TYPE_CHECKING:
     from garage_lite.core.store.objects.website_cache import WebsiteCache
@@ -300,6 +300,11 @@ class Objects:
         In a cluster the lookups run concurrently.
         """
         return await self._tables.active.read_each(lambda key: self._current(bucket, key), keys)
+
+    async def newest(self, bucket: BucketId, key: bytes) -> ObjectVersion | None:
+        """Return the key's current version or delete marker."""
+        found = newest_live_version(await self._tables.versions(object_prefix(bucket, key)))
+        return None if found is None or found.is_tombstone else found
 
     async def _current(self, bucket: BucketId, key: bytes) -> ObjectVersion | None:
         try:

@@ -3,6 +3,7 @@
 In this order, an interruption never makes an overwritten or deleted version current again. Locks
 are never bypassed. A delete marker stays while it hides a version that could not be removed.
 Emptying only the bin takes the same steps, but removes a version only while its file is deleted.
+A file that was written or deleted after the confirmation keeps all its versions.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Final, Literal, NamedTuple
 from garage_lite.core.errors import CallerError, NoSuchUpload, PreconditionFailed
 from garage_lite.core.ids import VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.confirmation import LATER, Confirmation
 from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -99,10 +101,11 @@ class Emptying:
         objects: Objects,
         uploads: Uploads,
         bucket: Bucket,
+        confirmed: Confirmation,
     ) -> None:
         self._listing, self._objects, self._uploads = listing, objects, uploads
         self._catalog, self._buckets, self._bucket = catalog, buckets, bucket
-        self.report = EmptyingReport()
+        self._confirmed, self.report = confirmed, EmptyingReport()
 
     async def step(self, at: EmptyingPosition, extent: Extent = "all") -> EmptyingPosition | None:
         """Do one step. Return the next position, or None at the end of the bucket."""
@@ -113,11 +116,32 @@ class Emptying:
             return EmptyingPosition(Phase.OLD if is_versioned else Phase.CURRENT)
         page = await page_after(self._listing, self._bucket.id, at.marker, limit=STEP_VERSIONS)
         if at.phase is Phase.OLD:
-            await self._remove([entry for entry in page.entries if not entry.is_latest], extent)
+            old = [entry for entry in page.entries if not entry.is_latest]
+            await self._remove(await self._covered(old, page, extent), extent)
             return at._replace(marker=page.next) if page.next else EmptyingPosition(Phase.CURRENT)
         current, following = plan_current(page)
-        await self._remove([one for one in current if one.is_marker or extent == "all"], extent)
+        current = [one for one in current if one.is_marker or extent == "all"]
+        await self._remove(await self._covered(current, page, extent), extent)
         return None if following is None else at._replace(marker=following)
+
+    async def _covered(
+        self, entries: Sequence[VersionEntry], page: VersionPage, extent: Extent
+    ) -> list[VersionEntry]:
+        """Return the entries that the confirmation covers, and report those that it does not."""
+        heads = {each.key: each for each in page.entries if each.is_latest}
+        if entries and (key := entries[0].key) not in heads:  # Its newest is on an earlier page.
+            top = await page_after(self._listing, self._bucket.id, START, key, 1)
+            heads = {each.key: each for each in top.entries} | heads
+        found, clock = [], self._objects.storage.clock
+        for entry in entries:
+            head = heads.get(entry.key)
+            if head is None or (extent == "bin" and not head.is_marker):
+                continue
+            if not any(self._confirmed.is_recent(each, clock) for each in (head, entry)):
+                found.append(entry)
+            elif not entry.is_marker:
+                self.report.add(entry, CallerError(LATER))
+        return found
 
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""

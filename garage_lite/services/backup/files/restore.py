@@ -3,7 +3,7 @@
 These are ordinary conditional writes, so quotas, default encryption, default retention and
 notifications apply, and it works in a cluster. Nothing is deleted. A copy keeps its ETag, by which
 a repeated job knows what is done. It gets the present time, so that a lifecycle rule does not
-expire it again at once.
+expire it again at once. What was written or deleted after the confirmation stays as it is.
 
 An object that exists but lacks blocks first gets those back, and so stays as it is. It is written
 again only if that does not help.
@@ -30,6 +30,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model import tags
+from garage_lite.core.model.confirmation import LATER, Confirmation
 from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
@@ -68,6 +69,7 @@ _DIFFERS: Final = (
     "its present content can't be read, and is not in the backup; --overwrite replaces it with the"
     " backup's older content"
 )
+_KEPT: Final = "Some objects were written or deleted after the restore began, and stay as they are."
 _SSE_C: Final = (
     "it is encrypted with SSE-C; get it with `garage-lite export --from-backup --sse-c-key-file`"
 )
@@ -124,6 +126,8 @@ class Position:
     """A pause of the destination from before the job began, which does not apply to it."""
     names_file: str | None = None
     """The file that names all objects which were not restored, if there are any."""
+    confirmed: Confirmation | None = None
+    """Version 0.4.0 stored only the time of the start."""
 
     def is_done(self, key: bytes) -> bool:
         is_begun = self.after is not None and key.hex() <= self.after
@@ -147,7 +151,7 @@ class FileRestoreJob(BucketJob):
     ) -> None:
         super().__init__(services, target, pack(request), preview=False)
         self.request, self._open_backup = request, open_backup
-        self.position: Position = Position()
+        self.position: Position = Position(confirmed=self.confirmed)
         self.on_progress: Callable[[Progress], None] = lambda _: None
         self._reading: dict[bytes, int] = {}
         self._damaged: set[bytes] = set()
@@ -349,7 +353,14 @@ class FileRestoreJob(BucketJob):
 
     async def _copy(self, source: BackupExportSource, entry: Entry) -> None:
         services, (key, saved) = self._services, entry[:2]
-        current, is_doubtful = await self._current(key), source.may_be_outdated(entry)
+        newest = await services.objects.newest(self.bucket, key)
+        current = newest if newest and newest.has_data else None
+        is_doubtful = source.may_be_outdated(entry)
+        is_later = newest and self.confirmed.is_before(newest, services.clock)
+        if newest and is_later and newest.etag_text != saved.etag_text:
+            self._warn("later", [_KEPT])
+            self.skipped.append(f"{key_text(key)}: {LATER}")
+            return self._tally("kept").add(key, newest.size)
         if current is not None:
             is_same, was_damaged = current.etag_text == saved.etag_text, key in self._damaged
             storage = services.objects.storage

@@ -211,11 +211,11 @@ class EmptyBucketResponse(TypedDict):
     uploads: Count
     """Aborted multipart uploads"""
     kept: Count
-    """Versions that are locked"""
+    """Versions that are locked, or whose object was written or deleted after the first request"""
     keptBytes: Count
     """Their total size"""
     keptExamples: list[KeptVersion]
-    """Up to 10 of the locked versions"""
+    """Up to 10 of the kept versions"""
     next: str | None
     """The value of `after` for the next request, or null at the end of the bucket"""
     empty: bool

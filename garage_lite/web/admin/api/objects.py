@@ -22,7 +22,7 @@ class BucketRestoreWarning(TypedDict):
     """Garage Lite: a reason why versions from that time may be gone"""
 
     code: str
-    """`lifecycle`, `versioning`, `clock` or `rename`"""
+    """`lifecycle`, `versioning`, `clock`, `rename` or `later`"""
     message: str
     """The reason in English"""
 

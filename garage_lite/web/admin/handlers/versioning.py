@@ -102,9 +102,16 @@ async def empty_bucket(context: AdminContext, request: EmptyBucketRequest) -> Em
 async def empty_some(
     context: AdminContext, bucket: Bucket, after: str | None, extent: Extent
 ) -> EmptyBucketResponse:
-    marker, phase = parse_cursor(after, "|".join(Phase))
+    """The first request is the confirmation, and the cursor carries its time."""
+    marker, state = parse_cursor(after, rf"(?:{'|'.join(Phase)})(?:-[0-9]{{1,19}}-[0-9]{{1,19}})?")
+    (phase, *times), given = state.split("-"), context.storage.tables.timestamps.confirmation()
+    if times:
+        given.created_ms, given.created_clock = map(int, times)
+    since = f"-{given.created_ms}-{given.created_clock}"
     listing, objects = Listing(context.storage.tables), Objects(context.storage)
-    emptying = Emptying(context.catalog, context.buckets, listing, objects, context.uploads, bucket)
+    emptying = Emptying(
+        context.catalog, context.buckets, listing, objects, context.uploads, bucket, given
+    )
     at: EmptyingPosition | None = EmptyingPosition(Phase(phase or Phase.UPLOADS), marker)
     steps, until_us = 0, context.clock.monotonic_us() + EMPTYING_US
     while at is not None and steps < EMPTYING_STEPS_MAX:
@@ -127,7 +134,7 @@ async def empty_some(
             {"key": one.key.decode(errors="replace"), "versionId": one.version_id, "reason": why}
             for one, why in report.examples
         ],
-        "next": None if at is None else format_cursor(at.marker, at.phase),
+        "next": None if at is None else format_cursor(at.marker, at.phase + since),
         "empty": is_empty,
     }
 

@@ -40,7 +40,7 @@ export function Report({ job, title, texts, cancel, actions, progress, unlisted 
     canceled: t("rewind.canceled"),
     failed: t("rewind.failed", { why: job.error }),
   };
-  const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock"), rename: t("rewind.warn_rename") };
+  const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock"), rename: t("rewind.warn_rename"), later: t("rewind.warn_later") };
   const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
   return html`<h3>${title}</h3>
     ${job.warnings.map(({ code, message }) => html`<p key=${message} class="notice warn">${warnings[code] ?? message}</p>`)}
