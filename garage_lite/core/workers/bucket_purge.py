@@ -3,7 +3,7 @@
 The job aborts the key's unfinished uploads, then removes its versions and delete markers, which
 makes the earlier versions current again. It bypasses a retention in governance mode, and no other
 lock. It adds no version, so it works on a full disk. A preview does the same without writing.
-`core/store/purge_plan.py` makes the decisions.
+Last, it undoes the key's renames on a drive. `core/store/purge_plan.py` makes the decisions.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final
 
 from garage_lite.core.errors import (
     CallerError,
+    DiskFull,
     InvalidArgument,
     NoSuchUpload,
     NotFound,
@@ -24,7 +25,7 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
-from garage_lite.core.model.objects import writer_of
+from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
 from garage_lite.core.model.vault import vault_locks
 from garage_lite.core.records import pack
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
@@ -38,6 +39,8 @@ from garage_lite.core.store.restore_plan import (
     may_be_later,
     warnings_for,
 )
+from garage_lite.core.store.versions.rename import rename
+from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
@@ -100,7 +103,7 @@ class PurgeJob(BucketJob):
         )
 
     async def run(self) -> None:
-        for step in (self._next_uploads, self._next_page):
+        for step in (self._next_uploads, self._next_page, self._next_renames):
             while await self._step(step, _ATTEMPTS):
                 pass
         if not (self._is_key_known or self.uploads.count):
@@ -169,6 +172,29 @@ class PurgeJob(BucketJob):
         self._note_earlier_writes(page.entries)
         self.report.examined += len(page.entries)
         self._marker, self._page = page.next or START, None
+        return page.next is not None
+
+    async def _next_renames(self) -> bool:
+        def keeps(own: ObjectVersion, there: ObjectVersion) -> bool:
+            """Whether another file has taken the old name since."""
+            moved = there.attributes.entries.get(RENAMED_FROM)
+            arrived_ms = moved.timestamp_us // 1000 if moved else there.mtime_ms
+            return there.has_data and arrived_ms > self.scope.after_ms
+
+        if self.is_preview:
+            return False
+        page = await page_after(self._services.listing, self.bucket, self._marker)
+        for entry in page.entries:
+            note = entry.attributes.entries.get(RENAMED_BY) if entry.is_latest else None
+            is_recent = note and self.scope.covers_time(note.timestamp_us // 1000)
+            if note and note.value and is_recent and self.scope.covers_writer(note.value[0]):
+                bucket, old = await self._checked_bucket(), note.value[1]
+                back = RenameRequest(bucket, entry.key, old.encode(), True, keeps, authorize=None)
+                try:
+                    await rename(self._services.objects.storage, back)
+                except (CallerError, DiskFull):
+                    self.report.add_failure(entry.key, f"It can't be renamed back to {old}.")
+        self._marker = page.next or START
         return page.next is not None
 
     def _note_earlier_writes(self, entries: Sequence[VersionEntry]) -> None:

@@ -8,8 +8,7 @@ files, and each link that was going to follow:
 Jobs in one place exclude each other, so what was renamed into the new folder before that timestamp
 came from the old one. Any node writes this setting. A note that is lost only causes a question.
 
-A drive notes each move of a folder here too, until it has ended (web/console/dav/moves.py). If
-both notes are lost, repeating the move with `Overwrite: T` replaces the files that have moved.
+The same setting has the notes of core/workers/folders/notes.py, where version 0.4.0 expects them.
 """
 
 from __future__ import annotations
@@ -54,19 +53,16 @@ class StoppedRenames:
         self, settings: SharedSettings, listing: Listing, bucket: BucketId, *, is_preview: bool
     ) -> None:
         self._settings, self._listing, self._bucket = settings, listing, bucket
-        self._notes: dict[str, int] = dict(settings.get(_SETTING) or ())
+        self.notes: dict[str, int] = dict(settings.get(_SETTING) or ())
         self._budget = PREVIEW_VERSIONS if is_preview else float("inf")
         self._answers: dict[tuple[bytes, int], bool] = {}
         self.outdated: list[str] = []
         """The notes of folders that have been found to hold other files."""
 
-    def has(self, note: str) -> bool:
-        return note in self._notes
-
     async def continues(self, old: bytes, new: bytes, link: str = "") -> bool:
         """Return whether `new` holds nothing but the other part of the folder `old`."""
         for is_back, names in ((False, (old, new)), (True, (new, old))):
-            if (until := self._notes.get(note := note_of(self._bucket, *names, link))) is not None:
+            if (until := self.notes.get(note := note_of(self._bucket, *names, link))) is not None:
                 if (new, until) not in self._answers:
                     self._answers[new, until] = await self._has_only_own(new, until, is_back)
                 if self._answers[new, until]:
@@ -90,19 +86,24 @@ class StoppedRenames:
             at, self._budget = page.next, self._budget - len(page.entries)
         return True
 
-    async def change(self, dropped: Collection[str], added: dict[str, int]) -> None:
-        """Nothing is written unless a note changes. A failure is only logged.
+    async def change(
+        self, dropped: Collection[str], added: dict[str, int], *, must: bool = False
+    ) -> None:
+        """Nothing is written unless a note changes. Without `must`, a failure is only logged.
 
         The notes of one rename have the same timestamp, and are dropped together.
         """
-        ended = {self._notes[note] for note in dropped if note in self._notes}
+        ended = {self.notes[note] for note in dropped if note in self.notes}
 
         def changed(old: Any) -> Any:
             kept = [each for each in old or () if each[1] not in ended and each[0] not in added]
-            return [*kept, *map(list, added.items())][-NOTES_MAX:] or None
+            notes: list[Any] = [*kept, *map(list, added.items())]
+            return sorted(notes, key=lambda each: each[1] > 0)[-NOTES_MAX:] or None
 
         try:
             if added or ended:
                 await self._settings.change(_SETTING, changed)
         except (Unavailable, OperationAborted, InvalidArgument) as error:
-            log.warning("A rename that was stopped can't be noted: %s", error)
+            if must:
+                raise
+            log.warning("The note of a move can't be changed: %s", error)

@@ -26,7 +26,7 @@ from garage_lite.core.model.access.actions import DELETE_VERSION, LIST_VERSIONS
 from garage_lite.core.model.access.conditions import IF_NONE_MATCH
 from garage_lite.core.model.access.facts import ACL
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.file_dates import Headers, with_file_date
+from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.lifecycle import rules_for
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
 from garage_lite.core.model.objects import ObjectVersion
@@ -40,7 +40,13 @@ from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.core.store.restore_plan import restored_acl
 from garage_lite.core.store.versions.rename import check_rename, rename
 from garage_lite.core.store.versions.rename_batch import RenameBatches
-from garage_lite.core.store.versions.rename_plan import BOTTOM, RenameRefused, RenameRequest
+from garage_lite.core.store.versions.rename_plan import (
+    BOTTOM,
+    Keeps,
+    Options,
+    RenameRefused,
+    RenameRequest,
+)
 
 _SMALL_BYTES: Final = 64 * KIB
 _CHANGES_VERSION: Final = (
@@ -65,9 +71,12 @@ class Reason(StrEnum):
     OVERLAP = "overlap"
     DENIED = "denied"
     NEWER = "newer"
-    """It was written after its deletion was confirmed."""
+    """It or its destination has changed since the job was confirmed."""
     QUOTA = "quota"
     ERROR = "error"
+
+
+_OF_OLD_VERSIONS: Final = (Reason.LOCKED, Reason.CUSTOMER_KEY, Reason.OLDER_NODE)
 
 
 class NotTransferred(Exception):
@@ -90,6 +99,9 @@ def _as_reason() -> Iterator[None]:
 
 class Transfers(Scope):
     """`target` is the same principal's scope in this bucket or another."""
+
+    keeps: Keeps | None = None
+    """A job sets this to limit what `replace` means."""
 
     async def authorize_copy(
         self,
@@ -167,36 +179,23 @@ class Transfers(Scope):
         replace: bool,
         deleted: bool = False,
         copied: ObjectVersion | None = None,
+        options: Options | None = None,
     ) -> int | None:
         """Move a file and return its size. Raises like `copy`.
 
         With `deleted`, a file in the bin is renamed too, as far as `check_move` says that its
         history follows, and the result is None. Repeating an interrupted rename finishes it.
-        `copied` is a version that an interrupted move has copied already.
+        `copied` is a version that an interrupted move has copied already. With a drive's
+        `options`, old versions that can't be renamed stay behind.
         """
-        if target.bucket.id == self.bucket.id:
-            with suppress(_HistoryStays), _as_reason():
-                request = await self._rename(key, new_key, replace, deleted)
-                renamed = await rename(self.store.objects.storage, request, self._batches)
-                if not renamed.is_complete:
-                    raise NotTransferred(Reason.KEPT)
-                return renamed.version.size if renamed.version.has_data else None
-        return await self.move_current(key, target, new_key, replace, deleted, copied)
-
-    async def move_current(
-        self,
-        key: bytes,
-        target: Scope,
-        new_key: bytes,
-        replace: bool,
-        deleted: bool = False,
-        copied: ObjectVersion | None = None,
-        defaults: Headers = (),
-    ) -> int | None:
-        """Like `move`, but always by a copy and a deletion. The history keeps the old name.
-
-        The copy gets those of the headers `defaults` that the file lacks.
-        """
+        attempts = [options, options._replace(extent="current")] if options else [Options()]
+        for each in attempts if target.bucket.id == self.bucket.id else ():
+            try:
+                with suppress(_HistoryStays):
+                    return await self.rename(key, new_key, replace, each, deleted=deleted)
+            except NotTransferred as error:
+                if options is None or error.reason not in _OF_OLD_VERSIONS:
+                    raise
         version = await self._movable(key, target, new_key, replace, deleted)
         if version is None:
             return None
@@ -205,7 +204,7 @@ class Transfers(Scope):
         acl = restored_acl(self.bucket, version) if target.bucket.id == self.bucket.id else None
         if copied is None or copied.timestamp != version.timestamp:
             await self._copy(
-                key, version, target, new_key, acl=acl, replace=replace, defaults=defaults
+                key, version, target, new_key, acl=acl, replace=replace, options=options
             )
         unchanged = WriteCondition(if_version=version)
         try:
@@ -216,6 +215,17 @@ class Transfers(Scope):
             raise NotTransferred(Reason.KEPT) from error
         return version.size
 
+    async def rename(
+        self, key: bytes, new_key: bytes, replace: bool, options: Options, *, deleted: bool = False
+    ) -> int | None:
+        """Like `move`, but never by a copy and a deletion."""
+        with _as_reason():
+            request = await self._rename(key, new_key, replace, deleted, options)
+            renamed = await rename(self.store.objects.storage, request, self._batches)
+        if not renamed.is_complete:
+            raise NotTransferred(Reason.KEPT)
+        return renamed.version.size if renamed.version.has_data else None
+
     async def check_move(
         self, key: bytes, target: Scope, new_key: bytes, *, replace: bool, deleted: bool = False
     ) -> bool:
@@ -225,7 +235,7 @@ class Transfers(Scope):
         """
         if target.bucket.id == self.bucket.id:
             with suppress(_HistoryStays), _as_reason():
-                request = await self._rename(key, new_key, replace, deleted)
+                request = await self._rename(key, new_key, replace, deleted, Options())
                 await check_rename(self.store.objects.storage, request)
                 return True
         version = await self._movable(key, target, new_key, replace, deleted)
@@ -262,7 +272,7 @@ class Transfers(Scope):
             raise NotTransferred(Reason.LOCKED) from error
 
     async def _rename(
-        self, key: bytes, new_key: bytes, replace: bool, deleted: bool
+        self, key: bytes, new_key: bytes, replace: bool, deleted: bool, options: Options
     ) -> RenameRequest:
         rights = self.rights
         if not (deleted and rights.is_administrator):  # Otherwise the rename makes all checks.
@@ -279,7 +289,8 @@ class Transfers(Scope):
                 raise _HistoryStays
 
         checked = None if rights.is_administrator else authorize
-        return RenameRequest(self.bucket, key, new_key, replace, authorize=checked)
+        keeps = self.keeps if replace else None
+        return RenameRequest(self.bucket, key, new_key, replace, keeps, options, authorize=checked)
 
     def _loses_protection(
         self, key: bytes, new_key: bytes, version: ObjectVersion, is_newest: bool
@@ -337,7 +348,7 @@ class Transfers(Scope):
         *,
         acl: str | None,
         replace: bool,
-        defaults: Headers = (),
+        options: Options | None = None,
     ) -> None:
         def require_unchanged(found: ObjectVersion) -> None:
             try:
@@ -349,13 +360,20 @@ class Transfers(Scope):
             raise NotTransferred(Reason.CUSTOMER_KEY)
         is_encrypted = version.meta.encryption is not None
         is_marker = key.endswith(b"/") and not version.size
-        added = [each for each in defaults if each[0] not in dict(version.headers)]
+        guard = None if replace and not is_marker else WriteCondition(if_none_match=ANY)
+        if guard is None and self.keeps is not None:
+            there = await self.store.objects.newest(target.bucket.id, new_key)
+            if there is not None and self.keeps(version, there):
+                raise NotTransferred(Reason.NEWER)
+            if self.store.objects.storage.tables.linearizable:
+                guard = WriteCondition(None if there else ANY, if_version=there)
+        headers = options.headers_for(version.headers) if options else version.headers
         request = CopyRequest(
             CopySource(self.bucket.id, key, authorize=require_unchanged),
             target.bucket,
             new_key,
-            headers=with_file_date((*version.headers, *added), version.mtime_ms),
-            guard=None if replace and not is_marker else WriteCondition(if_none_match=ANY),
+            headers=with_file_date(headers, version.mtime_ms),
+            guard=guard,
             acl=acl,
             sse_s3=is_encrypted,
             any_size=True,
@@ -372,4 +390,4 @@ class Transfers(Scope):
             raise NotTransferred(Reason.GONE) from error
         except PreconditionFailed as error:
             if not is_marker:  # Folders are merged.
-                raise NotTransferred(Reason.EXISTS) from error
+                raise NotTransferred(Reason.NEWER if replace else Reason.EXISTS) from error

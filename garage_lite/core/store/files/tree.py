@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import GarageLiteError, NoSuchKey
+from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.access.actions import PUT_OBJECT
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files.folder_names import spellings
@@ -123,6 +124,17 @@ class Tree(Files):
     async def is_empty(self, folder: bytes) -> bool:
         """Return whether a folder has at most its marker. Raises AccessDenied."""
         return not (await self.list_below(folder, folder, 1)).entries
+
+    async def only_looks_empty(self, folder: bytes) -> bool:
+        """Return whether files are below a folder, and the first ones are all hidden."""
+        after = b""
+        while True:
+            page = await self.list_below(folder, after, LIST_KEYS_MAX)
+            if keys := [e.key for e in page.entries if e.size or not e.key.endswith(b"/")]:
+                return all(key.endswith(b"/") or has_no_path(key) for key in keys)
+            if page.next is None:
+                return False
+            after = page.next.key
 
     async def _has_key(self, folder: bytes, after: bytes = b"") -> bool:
         page = await self.store.listing.objects(self.bucket.id, prefix=folder, after=after, limit=1)

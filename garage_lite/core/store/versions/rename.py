@@ -35,7 +35,6 @@ from garage_lite.core.ids import VersionId
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.compatibility import check_addressable
-from garage_lite.core.model.former_names import with_former_name
 from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.object_lock.retention import NO_LOCK, lock_of
@@ -55,8 +54,9 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.store.notifications import ObjectChange
 from garage_lite.core.store.objects.commit import placeholder_timestamp, reload_versioning
-from garage_lite.core.store.objects.delete import remove_plainly
+from garage_lite.core.store.objects.delete import DeleteKey, delete_many, remove_plainly
 from garage_lite.core.store.objects.lock.changes import check_removable, remove_unless_locked
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.thumbnails import copy_thumbnail
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions import rename_plan as plan
@@ -137,7 +137,7 @@ class _Rename:
     def __init__(self, storage: Storage, request: RenameRequest) -> None:
         self._storage = storage
         self._tables = storage.tables
-        self._request = request
+        self._request, self._options = request, request.options
         self._source = object_prefix(request.bucket.id, request.source)
         self._target = object_prefix(request.bucket.id, request.target)
         self._moved: ObjectVersion | None = None
@@ -146,7 +146,7 @@ class _Rename:
         """Whether the old name was written to during the last pass."""
 
     async def run(self, batches: RenameBatches | None) -> Renamed:
-        self._moved = await self._pass(batches)
+        self._moved = await self._pass(batches if self._options.extent == "all" else None)
         for _ in range(_FOLLOWED_MAX):
             if not self._has_newer:
                 break
@@ -191,7 +191,7 @@ class _Rename:
         read = await self._tables.active.read_each(self._snapshot, (self._source, self._target))
         here, there = read[0], read[1].alive
         newest = await self._checked_versions(here.versions) if plan.visible(here.alive) else []
-        if not newest:
+        if not newest or (self._options.is_old and not plan.visible(there)):
             raise RenameRefused(Obstacle.GONE)
         survey = _Survey(newest[0], there, read)
         if (current := plan.visible(there)) is not None:
@@ -206,6 +206,8 @@ class _Rename:
             async for version, is_live in history:
                 if not is_live:
                     continue
+                if self._stays(version, is_newest=not newest):
+                    break
                 if request.authorize is not None:
                     request.authorize(version, not newest)
                 if version.meta.needs_customer_key:
@@ -220,13 +222,18 @@ class _Rename:
                     newest.append(version)
         return newest
 
+    def _stays(self, version: ObjectVersion, *, is_newest: bool = False) -> bool:
+        """Return whether a version and all below it keep the old name."""
+        extent = self._options.extent
+        return extent != "all" and not (version.has_data and (is_newest or extent == "undeleted"))
+
     async def _survey_target(
         self, survey: _Survey, newest: Sequence[ObjectVersion], current: ObjectVersion
     ) -> None:
         """Decide how the history joins the versions that the new name has."""
         request, origins = self._request, {version.id: version for version in newest}
         first: ObjectVersion | None = None
-        last_beside_first = survey.lowest
+        last_beside_first, last_newer = survey.lowest, current.timestamp
         async with aclosing(self._history(self._target)) as history:
             async for version, is_live in history:
                 origin = plan.origin_of(version)
@@ -235,11 +242,13 @@ class _Rename:
                     survey.copies.setdefault(origin, version)
                 if first is not None and plan.is_same_place(first.timestamp, version.timestamp):
                     last_beside_first = version.timestamp
+                if is_live and version.mtime_ms > survey.head.mtime_ms:
+                    last_newer = min(last_newer, version.timestamp)
                 survey.lowest = min(survey.lowest, version.timestamp)
         if first is not None:
             started = next(one for one in newest if survey.copies.get(one.id) is first)
             is_deleted = not (started.has_data or survey.head.has_data)
-            if is_deleted or first.timestamp == current.timestamp:
+            if is_deleted or self._options.is_old or first.timestamp == current.timestamp:
                 survey.head, survey.lowest = started, last_beside_first
                 return
             # The new name was written to since. The object has to become current there again.
@@ -250,7 +259,10 @@ class _Rename:
             return
         if plan.is_in_the_way(request, survey.head, current):
             raise RenameRefused(Obstacle.EXISTS)
-        survey.is_below = not survey.head.has_data
+        if request.keeps and survey.head.has_data and request.keeps(survey.head, current):
+            raise RenameRefused(Obstacle.NEWER)
+        survey.is_below = self._options.is_old or not survey.head.has_data
+        survey.lowest = last_newer if self._options.is_old else survey.lowest
         may_expire = plan.expires_old_versions(request.bucket, request.target)
         features = self._storage.features
         is_supported = features is None or features.may_store(Feature.JOINED_HISTORIES)
@@ -337,8 +349,7 @@ class _Rename:
         """Store a copy. Raises _Changed if the version has been removed."""
         bucket, key = self._request.bucket, self._request.target
         now_ms = self._storage.clock.now_ms()
-        names = with_former_name(version.attributes, self._request.source, now_ms)
-        copy = plan.copy_of(version, stamp, supersedes, names, self._now_us())
+        copy = plan.copy_of(version, stamp, supersedes, self._request, now_ms, self._now_us())
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)
             copy = await storing.store()
@@ -361,6 +372,8 @@ class _Rename:
             async for version, is_live in history:
                 if not is_live or version.timestamp >= head.timestamp:
                     continue
+                if self._stays(version):
+                    break
                 if len(page) == PAGE_VERSIONS:
                     await self._remove(page)
                     page = []
@@ -370,10 +383,16 @@ class _Rename:
                     continue  # It was deleted meanwhile.
                 page.append((version, copy))
         events = self._storage.events
-        if head.has_data:
+        if head.has_data and not self._options.is_old:
             await events.created(request.bucket, request.target, EventName.COPY, first)
+        if is_alone := self._options.extent == "current":
+            unchanged, by = WriteCondition(if_version=head), self._options.renamed_by or (None,)
+            marker = DeleteKey(request.source, None, unchanged, writer=by[0], is_move=True)
+            (result,) = await delete_many(self._storage, request.bucket, [marker])
+            if isinstance(result, CallerError):
+                raise RenameRefused(Obstacle.CHANGED) from result
         newest = await self._remove([(head, first), *page])
-        self._has_newer = newest is not None and newest.timestamp > head.timestamp
+        self._has_newer = not is_alone and newest is not None and newest.timestamp > head.timestamp
         if head.has_data:
             version_id = head.version_id if self._keeps_versions else None
             removal = ObjectChange(EventName.DELETE, request.source, version_id)

@@ -28,7 +28,6 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, PAGE_BLOCKS, decode_page
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.former_names import with_former_name
 from garage_lite.core.model.notifications.rules import rules_of
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
@@ -106,9 +105,8 @@ class RenameBatches:
                     newest = (one.timestamp for one in target.versions[:1])
                     stamp = successor_of(newest, plan.first_id(token))
                     supersedes = plan.superseded_by(bucket, version, target.alive)
-                now_ms = self._storage.clock.now_ms()
-                names = with_former_name(version.attributes, request.source, now_ms)
-                copy = plan.copy_of(version, stamp, supersedes, names, tables.next_timestamp())
+                now = self._storage.clock.now_ms(), tables.next_timestamp()
+                copy = plan.copy_of(version, stamp, supersedes, request, *now)
                 copies.append(copy := await self._add_content(bucket.id, version, copy, rows))
                 rows.append(Update(rowkeys.object_row(target.prefix, stamp), copy.encode()))
         except _DECLINED:

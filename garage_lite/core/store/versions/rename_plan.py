@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
 
 from blake3 import blake3
 
@@ -25,11 +25,13 @@ from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import Conflict
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.former_names import FORMER_NAMES
+from garage_lite.core.model.file_dates import Headers
+from garage_lite.core.model.former_names import FORMER_NAMES, with_former_name
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE, rules_for
 from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, RETENTION
 from garage_lite.core.model.objects import (
     IMPORTED,
+    RENAMED_BY,
     RENAMED_FROM,
     THUMBNAIL,
     ObjectVersion,
@@ -44,7 +46,7 @@ TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES
 _FIRST_POSITION: Final = b"\xff" * _POSITION_BYTES
 BOTTOM: Final = VersionTimestamp(0, 0, VersionId(b"\xff" * VERSION_ID_BYTES))
 """The timestamp below which the first history is put that goes below all other versions."""
-_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, FORMER_NAMES, THUMBNAIL)
+_NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, FORMER_NAMES, THUMBNAIL, RENAMED_BY)
 """Attributes that are true only under the old name. A copy gets a thumbnail of its own."""
 
 
@@ -56,6 +58,8 @@ class Obstacle(Enum):
     TOO_LONG = "too_long"
     EXISTS = "exists"
     """An object has the new name."""
+    NEWER = "newer"
+    """See `RenameRequest.keeps`."""
     LOCKED = "locked"
     """Object Lock protects one of its versions."""
     CUSTOMER_KEY = "customer_key"
@@ -74,6 +78,26 @@ class RenameRefused(Conflict):
         self.obstacle = obstacle
 
 
+class Options(NamedTuple):
+    """How a drive's rename differs from the console's. See core/store/files/saving.py."""
+
+    headers: Headers = ()
+    """The copies get those that they lack."""
+    extent: Literal["all", "undeleted", "current"] = "all"
+    """The versions that move: all, those above the first delete marker, or only the current one,
+    which a delete marker then replaces."""
+    renamed_by: tuple[str | None, str, bool] | None = None
+    is_old: bool = False
+    """Whether they become old versions of the new name, in the place that their date suggests."""
+
+    def headers_for(self, stored: Headers) -> Headers:
+        return (*stored, *(each for each in self.headers if each[0] not in dict(stored)))
+
+
+Keeps = Callable[[ObjectVersion, ObjectVersion], bool]
+"""Given a file and the newest version or delete marker of its new name, forbids replacing that."""
+
+
 @dataclass(frozen=True, slots=True)
 class RenameRequest:
     bucket: Bucket
@@ -84,6 +108,8 @@ class RenameRequest:
     authorize: Callable[[ObjectVersion, bool], None] | None = field(kw_only=True)
     """Receives each version and delete marker, and whether it is the newest, before anything
     changes. It raises if the requester may not move it. None is for the administrator."""
+    keeps: Keeps | None = None
+    options: Options = field(default_factory=Options)
 
 
 def visible(alive: Sequence[ObjectVersion]) -> ObjectVersion | None:
@@ -153,7 +179,8 @@ def copy_of(
     version: ObjectVersion,
     stamp: VersionTimestamp,
     supersedes: Supersedes,
-    former_names: list[list[Any]],
+    request: RenameRequest,
+    now_ms: int,
     now_us: int,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
@@ -165,7 +192,12 @@ def copy_of(
         for name, entry in version.attributes.entries.items()
         if name not in _NOT_CARRIED
     }
-    entries[FORMER_NAMES] = Lww(now_us, former_names)
+    names = with_former_name(version.attributes, request.source, now_ms)
+    entries[FORMER_NAMES], meta = Lww(now_us, names), version.meta
+    if request.options.renamed_by:
+        entries[RENAMED_BY] = Lww(now_us, list(request.options.renamed_by))
+    if request.options.headers and version.has_data:
+        meta = meta._replace(headers=request.options.headers_for(meta.headers))
     return ObjectVersion(
         stamp,
         VersionKind.BLOCKS if version.kind is VersionKind.MULTIPART else version.kind,
@@ -176,7 +208,7 @@ def copy_of(
         null=supersedes is not Supersedes.NONE,
         order_final=True,
         supersedes=supersedes,
-        meta=version.meta,
+        meta=meta,
         attributes=LwwMap({**entries, RENAMED_FROM: Lww(now_us, version.id)}),
     )
 

@@ -5,6 +5,7 @@ and a restart. They act through `core/store/files/` for the person who asked.
     places    what a job reads or changes, and which jobs exclude each other
     claims    the same across the nodes of a cluster
     tasks     what each kind checks and does, one page of keys at a time
+    notes     tells a repeated move or copy from a first one
     run       the phases of one job, with its retries
     service   the jobs of a node: admission, fairness, storage and resumption
 """

@@ -67,6 +67,8 @@ class Request(NamedTuple):
     """The user's choice for the grants and links that don't simply follow."""
     deleted: BinSelection | None = None
     """The files that a restore brings back. The items of `chosen` are then its prefixes."""
+    is_repeat: bool = False
+    """Whether a file counts as copied if its new name has the same content."""
 
     @property
     def has_targets(self) -> bool:

@@ -31,12 +31,13 @@ from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
 from garage_lite.core.store.files.following import Fate, Following, Plan, end_moves
+from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
-from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.folders.claims import Claims
+from garage_lite.core.workers.folders.notes import Notes
 from garage_lite.core.workers.folders.record import (
     Cost,
     Kind,
@@ -121,10 +122,13 @@ class Run:
         buckets = request.source, request.target
         return Following(self._services.sharing, *buckets, request.chosen, self._member)
 
-    def stopped_renames(self, *, is_preview: bool) -> StoppedRenames:
-        settings = SharedSettings(self._services.storage.tables, self._catalog)
-        listing = self._services.sharing.listing
-        return StoppedRenames(settings, listing, self._request.source, is_preview=is_preview)
+    @cached_property
+    def notes(self) -> Notes:
+        return Notes(self._services, self._request)
+
+    @property
+    def _needs_note(self) -> bool:
+        return self._request.has_targets and any(e.is_folder for e in self._request.chosen.items)
 
     def progress(self) -> str:
         done, total = self.record.done, self.record.total
@@ -149,7 +153,7 @@ class Run:
 
     async def plan(self, stopped: StoppedRenames | None = None) -> Plan:
         """Decide what a move does with grants and links."""
-        stopped = stopped or self.stopped_renames(is_preview=True)
+        stopped = stopped or self.notes.stored(is_preview=True)
         return await self._following().plan(self._request.access, stopped)
 
     async def left_behind(self, plan: Plan) -> LeftBehind | None:
@@ -195,6 +199,13 @@ class Run:
             await self._settle()
             raise
         await self._settle()
+        # The console's report is an answer. A drive changes the note when it has answered.
+        is_reported = self._request.principal.kind is not PrincipalKind.KEY
+        if self._needs_note and record.stop not in (Stop.OBSTACLES, Stop.UNDECIDED):
+            is_complete = record.stop is None and not record.done.failed
+            # Writing it again repairs a note that another node's concurrent change has dropped.
+            if (is_answered := is_complete and is_reported) or not self.notes.is_unanswered:
+                await self.notes.write(is_answered=is_answered)
 
     def _stop_for(self, error: GarageLiteError) -> None:
         record, stop = self.record, Stop.ERROR
@@ -223,7 +234,7 @@ class Run:
             record.stop = Stop.OBSTACLES
         await self._step(self.task.check_room)
         if self._request.kind is Kind.MOVE:
-            stopped = self.stopped_renames(is_preview=False)
+            stopped = self.notes.stored(is_preview=False)
             plan = await self._step(partial(self.plan, stopped))
             await stopped.change(stopped.outdated, {})  # The next preview then asks.
             if plan.undecided:
@@ -273,6 +284,8 @@ class Run:
             if record.was_interrupted and not await self._has_confirmed_files():
                 # Another node may have finished the move, and these are then a later folder's.
                 self._keeps_all, record.fates[""] = True, Fate.STAYS
+        if self._needs_note:
+            await self._step(partial(self.notes.write, is_answered=False, must=True))
         if Fate.FOLLOWS in record.fates.values():
             await self._step(lambda: self._following().begin(record.fates))
         is_rename = request.kind is Kind.MOVE and request.source == request.target
@@ -419,7 +432,7 @@ class Run:
             split = await following.split(record.unmerged)
         until = self._services.storage.tables.timestamps.next() if split else 0
         notes = dict.fromkeys(split, until)
-        await self.stopped_renames(is_preview=False).change(outdated, notes)
+        await self.notes.stored(is_preview=False).change(outdated, notes)
 
     async def _hold_place(self) -> None:
         """A job that waits renews nothing, so that it blocks no other node for long."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -109,15 +109,17 @@ class FolderJobs:
                 return None if request.kind is Kind.DELETE else each
         return None
 
-    async def start(self, record: Record, patience: float = 0) -> None:
+    async def start(
+        self, record: Record, patience: float = 0, confirmed: Sequence[int] = ()
+    ) -> None:
         """Start a draft. Its record is stored on return, unless the disk refuses that.
 
         Waits up to `patience` seconds for other jobs that are in its way. Raises OperationAborted,
-        TooBusy or Unavailable.
+        TooBusy or Unavailable. `confirmed` has the time and timestamp of a job that it continues.
         """
         storage = self.services.storage
-        record.created_ms = storage.clock.now_ms()
-        record.created_clock = await storage.tables.timestamps.next_durable()
+        now = storage.clock.now_ms(), await storage.tables.timestamps.next_durable()
+        record.created_ms, record.created_clock = map(min, now, confirmed or now)
         for _ in range(int(patience / _POLL_SECONDS)):  # Jobs of other nodes signal no end.
             if self.hindrance(record.request) is None:
                 break

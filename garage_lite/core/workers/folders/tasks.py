@@ -248,6 +248,8 @@ class Transfer(Task):
 
     async def check(self, entry: Entry) -> Cost:
         key, new_key, replace = entry.key, self._new_key(entry), self._request.replace
+        if self._request.is_repeat and await self._copied(key, new_key):
+            return Cost()
         if not self._is_move:
             await self.files.check_copy(key, self.target, new_key, replace=replace)
         else:
@@ -265,7 +267,14 @@ class Transfer(Task):
         return Cost(size, int(there is None and not self.is_rename), stays)
 
     async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
+        self.files.keeps, is_repeat = self._keeps, is_repeat or self._request.is_repeat
         return await for_each(lambda entry: self._act(entry, is_repeat), entries)
+
+    def _keeps(self, new: ObjectVersion, there: ObjectVersion) -> bool:
+        """Nobody has chosen that a later file replaces anything, or is replaced."""
+        writes = (there, new) if there.has_data else (there,)
+        is_later = any(self._record.is_before(each, self.files.store.clock) for each in writes)
+        return is_later and (new.size, new.etag_text) != (there.size, there.etag_text)
 
     async def _act(self, entry: Entry, is_repeat: bool) -> None:
         new_key = self._new_key(entry)
@@ -296,7 +305,8 @@ class Transfer(Task):
         (there,) = await objects.heads(self._request.target, [new_key])
         if here is None or there is None:
             return None
-        if there.mtime_ms != self._record.created_ms and not self.is_later(there.mtime_ms):
+        is_new = there.mtime_ms == self._record.created_ms or self.is_later(there.mtime_ms)
+        if not (is_new or self._request.is_repeat):
             return None
         return here if (here.size, here.etag_text) == (there.size, there.etag_text) else None
 

@@ -14,7 +14,7 @@ from garage_lite.core.errors import (
     NoSuchKey,
     PreconditionFailed,
 )
-from garage_lite.core.limits import OBJECT_BYTES_MAX
+from garage_lite.core.limits import KIB, OBJECT_BYTES_MAX
 from garage_lite.core.model.file_dates import FILE_DATE_HEADER, Headers, file_date_ms
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.store.files.reading import File
@@ -31,6 +31,8 @@ from garage_lite.web.s3.protocol.delivery import attachment, delivery_of, file_h
 from garage_lite.web.s3.protocol.headers import http_date
 
 _DATE: Final = re.compile(r"-?[0-9]{1,10}(\.[0-9]{1,9})?")
+_RENAMES_BYTES: Final = 256 * KIB
+"""An upload leaves this much of the storage limit to the renames that may follow it."""
 _IS_FOLDER: Final = "This is a folder. Open its address in a file manager or a WebDAV app."
 
 
@@ -142,6 +144,10 @@ async def put(request: DavRequest) -> HttpResponse:
         stored += ((FILE_DATE_HEADER, date[0]),)
         reply.headers.append(("X-OC-Mtime", "accepted"))
     with closing(_Upload(request, name)) as body:
+        tables = request.node.admin.storage.tables
+        space = tables.replica.space if tables.single_node else None
+        if space is not None and not space.fits((body.size or 0) + _RENAMES_BYTES):
+            raise space.limit_error()
         try:
             version = await name.files.write(name.path, body, stored, condition=condition)
         except NoSuchKey as error:  # This is how the store refuses If-Match for a deleted file.

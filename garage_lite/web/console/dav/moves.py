@@ -1,10 +1,8 @@
 """Moves, copies and deletes.
 
-A file moves by a copy and a deletion. Office and Vim save by renaming the document away, and a true
-rename would take its history to the temporary name.
-
-A folder gets a job. If that outlasts the request, the answer is 423, and a repeated request joins
-it. Only a job that has handled every file gets a 2xx, which Finder takes for complete success.
+A folder gets a job, and so does a file that has share links or may take long. If the job outlasts
+the request, the answer is 423, and a repeated request joins it. Only a job that has handled every
+file gets a 2xx, which Finder takes for complete success.
 """
 
 from __future__ import annotations
@@ -12,11 +10,14 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.core.errors import CallerError, PreconditionFailed, QuotaExceeded
+from garage_lite.core.limits import MIB
 from garage_lite.core.model.accounts import NODE_ADMIN
-from garage_lite.core.store.files.continuing import note_of
+from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.transfer import Reason
 from garage_lite.core.store.files.tree import EmptyBody, Name
+from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.sse_s3 import encrypts_by_default
 from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.core.workers.folders.service import FolderJobs
@@ -24,11 +25,14 @@ from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from garage_lite.web.console.dav.content import type_headers
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.request import DavRequest, Target, place_of
-from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.http.response import HttpResponse, has_left
 from garage_lite.web.i18n import translate
 
-WAIT_SECONDS: Final = 50.0
-"""Windows waits 60 seconds for a response, and Finder 90."""
+WAIT_SECONDS: Final = 20.0
+"""davfs2 waits 30 seconds for a response, Windows 60, and Finder 90."""
+_ENCRYPTED_BYTES_MAX: Final = 16 * MIB
+"""A larger copy that must be encrypted again gets a job."""
+_HIDDEN: Final = "This folder has files whose names a drive can't show. Delete it in the console."
 _UNDECIDED: Final = "This folder is shared, and its move needs a decision. Move it in the console."
 _OF_STOP: Final = {Stop.QUOTA: 507, Stop.ERROR: 503, Stop.OVERRULED: 423}
 
@@ -50,9 +54,9 @@ class _Jobs:
 
     def _active(self, asked: Request) -> Record | None:
         for record in self._service.records():
-            same = record.request._replace(principal=asked.principal, replace=asked.replace)
-            is_own = record.request.principal.id == asked.principal.id
-            if record.is_active and is_own and same == asked:
+            other = record.request
+            same = Request(other.kind, asked.principal, other.source, other.target, other.chosen)
+            if record.is_active and other.principal.id == asked.principal.id and same == asked:
                 return record
         return None
 
@@ -79,62 +83,97 @@ class _Jobs:
             await self._finish(earlier)
         await self._finish(await self._start(asked))
 
-    async def transfer(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
-        """A move leaves a note on all nodes until a request has seen its end. Otherwise a repeated
-        request would replace the destination, and so delete the files that have moved."""
-        item = Item(source.path + b"/", target.path + b"/")
+    def _draft(self, kind: Kind, source: Name, target: Name) -> Run:
+        """If the source has gone, the destination says whether it was a file."""
+        end = b"" if (source if source.exists else target).version else b"/"
         buckets = source.files.bucket.id, target.files.bucket.id
-        asked = Request(kind, self._request.principal, *buckets, Selection((item,)), replace)
-        run, note = self._service.draft(asked), note_of(buckets[0], *item, buckets[1].hex())
-        is_move = kind is Kind.MOVE
-        is_rest = is_move and target.is_folder and run.stopped_renames(is_preview=True).has(note)
-        record = self._active(asked)
-        if record is None and (source.exists or not is_rest):
+        chosen = Selection((Item(source.path + end, target.path + end),))
+        return self._service.draft(Request(kind, self._request.principal, *buckets, chosen))
+
+    async def transfer_folder(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
+        """Only a first request replaces a folder. Any other merges, and replaces no file."""
+        run = self._draft(kind, source, target)
+        record = self._active(asked := run.record.request)
+        if record is None and (source.exists or not (target.exists and run.notes.is_unanswered)):
             source.files.require_shown(source)
             await run.authorize()
             if target.exists and not replace:
                 raise PreconditionFailed("The destination exists.")
-            plan = await run.plan() if is_move else None
-            if plan and plan.undecided:
+            if kind is Kind.MOVE and (await run.plan()).undecided:
                 raise self._service.hindrance(asked) or DavError(403, _UNDECIDED)
-            if target.exists and not (is_rest or (plan and plan.is_merge and plan.is_continued)):
-                await self._make_way(run, target)
-            if is_move:
-                await self._set_note(run, note, True)
-            record = await self._start(asked)
-        try:
-            if record is not None:
-                await self._finish(record)
-        finally:
-            if is_move and (record is None or not _may_be_split(record, is_rest)):
-                await self._set_note(run, note, False)
+            is_repeat = target.is_folder and run.notes.may_repeat
+            if target.exists and not is_repeat:
+                await self._make_way(self._service.draft(asked._replace(replace=True)), target)
+            record = await self._start(asked._replace(is_repeat=is_repeat))
+        if record is not None:
+            await self._finish(record)
+        if not has_left(self._request.http.protocol):
+            await run.notes.write(is_answered=True)
 
-    async def _set_note(self, run: Run, note: str, is_set: bool) -> None:
-        """A note that stays by mistake only turns a later replacement into a merge."""
-        store, storage, _ = self._service.services
-        async with store.catalog.setting_lock(__name__):
-            added = {note: storage.tables.next_timestamp()} if is_set else {}
-            await run.stopped_renames(is_preview=True).change([note], added)
-            if is_set and not run.stopped_renames(is_preview=True).has(note):
-                raise DavError(503, "The move can't be recorded now. Try again.")
+    async def transfer_file(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
+        """Programs save by moving between the same two names again and again, so a file is noted
+        only if its client has not seen the end."""
+        run, headers = self._draft(kind, source, target), type_headers(target)
+        if (record := self._active(asked := run.record.request)) is not None:
+            return await self._finish(record)
+        is_save = kind is Kind.MOVE and saving.may_be_save(source, target, headers)
+        if target.exists and not replace:
+            raise PreconditionFailed("The destination exists.")
+        if target.exists and run.notes.may_repeat:
+            raise PreconditionFailed("This would replace the file that the same request has moved.")
+        if target.is_folder:
+            await _require_not_hidden(target)
+            await target.files.require_delete(target.key)
+            if not await target.files.is_empty(target.key):
+                raise DavError(403, "A file can't replace a folder that is not empty.")
+        if not is_save and await self._needs_job(run, source, target):
+            record = await self._start(asked._replace(replace=replace, is_repeat=kind is Kind.COPY))
+            await self._service.wait(record, self._seconds)
+        elif kind is Kind.MOVE:
+            await saving.move(source, target, replace, headers)
+        else:
+            await source.files.copy(source.key, target.files, target.path, replace=replace)
+        if target.is_folder:
+            await _remove_key(target)
+        if has_left(self._request.http.protocol) or (record and record.is_active):
+            is_beside = place_of(source.files, parent_of(source.path)) == place_of(
+                target.files, parent_of(target.path)
+            )
+            if not (is_save or (is_beside and target.exists)):
+                await run.notes.write(is_answered=True)
+        if record is not None:
+            await self._finish(record)
+
+    async def _needs_job(self, run: Run, source: Name, target: Name) -> bool:
+        asked, version = run.record.request, source.version
+        if version is None or not self._service.services.storage.tables.linearizable:
+            return False
+        is_move = asked.kind is Kind.MOVE
+        if is_move and asked.source == asked.target:
+            is_slow = await saving.has_long_history(source)
+        else:
+            is_encrypted = version.meta.encryption or encrypts_by_default(target.files.bucket)
+            is_slow = bool(is_encrypted) and version.size > _ENCRYPTED_BYTES_MAX
+        if not (is_slow or (is_move and run.shared_with())):
+            return False
+        # What a job would refuse moves without its old versions and links.
+        await (trial := self._service.draft(asked._replace(replace=True))).preview(0)
+        return not (trial.record.total.failed or (is_move and (await run.plan()).undecided))
 
     async def _make_way(self, run: Run, target: Name) -> None:
         """Delete the destination, unless the job that is to replace it would fail."""
         if (hindrance := self._service.hindrance(run.record.request)) is not None:
             raise hindrance
+        await _require_not_hidden(target)
         if not await run.preview(int(self._seconds * 1e6)):
             raise DavError(403, "This folder is too large to replace another. Delete that first.")
         if run.record.stop is Stop.QUOTA:
             raise QuotaExceeded
         for problem in run.record.total.problems:
             raise not_transferred(problem.reason, problem.message)
+        if target.is_folder and run.notes.may_repeat:  # Another request has begun it meanwhile.
+            raise DavError(423, "This folder is being moved or copied already.")
         await (self.delete(target) if target.is_folder else _remove(self._request, target))
-
-
-def _may_be_split(move: Record, was_split: bool) -> bool:
-    if move.stop in (Stop.OBSTACLES, Stop.UNDECIDED):  # It has changed nothing.
-        return was_split
-    return move.is_active or move.stop is not None or move.done.failed > 0
 
 
 def _require_success(record: Record) -> None:
@@ -148,11 +187,20 @@ def _require_success(record: Record) -> None:
         raise not_transferred(problem.reason, problem.message)
 
 
+async def _require_not_hidden(name: Name) -> None:
+    if name.is_folder and await name.files.only_looks_empty(name.key):
+        raise DavError(403, _HIDDEN)
+
+
 async def _remove(request: DavRequest, name: Name, *, is_conditional: bool = False) -> None:
     """An empty folder gets no job, so that the bin shows a client's `rm -r` as one deletion."""
+    await _require_not_hidden(name)
     if name.is_folder and not await name.files.is_empty(name.key):
         return await (await _Jobs.of(request)).delete(name)
-    condition = request.condition(name) if is_conditional and name.version else None
+    await _remove_key(name, request.condition(name) if is_conditional and name.version else None)
+
+
+async def _remove_key(name: Name, condition: WriteCondition | None = None) -> None:
     (result,) = await name.files.delete([name.key], condition)
     if isinstance(result, CallerError):
         raise result
@@ -173,7 +221,9 @@ async def delete(request: DavRequest) -> HttpResponse:
         request.depth()
     await request.check_conditions(name)
     request.require_unlocked(name, removes=True)
-    await _remove(request, name, is_conditional=True)
+    is_single = name.version or await name.files.is_empty(name.key)
+    if not (is_single and (await saving.return_backup(name) or await saving.discard(name))):
+        await _remove(request, name, is_conditional=True)
     _end_locks(request, name)
     await name.files.keep_parent(name.key)
     return HttpResponse(204)
@@ -214,28 +264,19 @@ async def transfer(request: DavRequest) -> HttpResponse:
     if is_move:
         request.require_unlocked(source, removes=True)
     is_shallow = source.is_folder and request.depth(*(() if is_move else ("0",))) == "0"
-    if source.version is None and not is_shallow:
-        jobs = await _Jobs.of(request)
-        await jobs.transfer(Kind.MOVE if is_move else Kind.COPY, source, target, replace)
-    elif target.exists and not replace:
-        raise PreconditionFailed("The destination exists.")
-    elif is_shallow:
+    if is_shallow:
+        if target.exists and not replace:
+            raise PreconditionFailed("The destination exists.")
         if target.exists:
             await _remove(request, target)
         await target.files.write(target.path + b"/", EmptyBody(), ())
-    elif is_move and target.version and _is_placeholder(request, source):
-        await _remove(request, source)
+    elif is_move and replace and target.version and _is_placeholder(request, source):
+        if not await saving.discard(source, is_temporary=True):
+            await _remove(request, source)
     else:
-        if target.is_folder:
-            await target.files.require_delete(target.key)
-            target.files.rights.require_list(target.key)
-        # The folder hides the new file until it is gone. It stays if the file can't be stored.
-        if is_move:
-            await files.move_current(*names, replace, defaults=type_headers(target))
-        else:
-            await files.copy(*names, replace=replace)
-        if target.is_folder:
-            await _remove(request, target)
+        jobs = await _Jobs.of(request)
+        act = jobs.transfer_file if source.version else jobs.transfer_folder
+        await act(Kind.MOVE if is_move else Kind.COPY, source, target, replace)
     if is_move:
         _end_locks(request, source)
         await files.keep_parent(source.key)

@@ -151,8 +151,7 @@ async def _transferred(
     return Selection(tuple(items)) if is_distinct else chosen
 
 
-async def _request(ctx: RequestContext) -> Request:
-    files, fields = await requested_files(ctx), await ctx.json()
+async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) -> Request:
     if fields.get("kind") not in list(Kind):
         raise _invalid(ctx, "kind")
     kind, source = Kind(fields["kind"]), files.bucket.id
@@ -187,7 +186,9 @@ def _refusal(ctx: RequestContext, asked: Request) -> str | None:
     return reason and ctx.t(f"browser.{reason}")
 
 
-async def started(ctx: RequestContext, asked: Request, patience: float = 0) -> Record:
+async def started(
+    ctx: RequestContext, asked: Request, patience: float = 0, confirmed: Sequence[int] = ()
+) -> Record:
     """Start a job, or return the user's active one that does the same.
 
     A request with `patience` waits for its job, so its own audit entry has the outcome.
@@ -207,7 +208,7 @@ async def started(ctx: RequestContext, asked: Request, patience: float = 0) -> R
         )
     run.record.owner_name = ctx.user_name
     run.record.audited = {} if patience else _first_names(ctx.audited)
-    await jobs.start(run.record, patience)
+    await jobs.start(run.record, patience, confirmed)
     return run.record
 
 
@@ -218,13 +219,19 @@ def _first_names(details: dict[str, Any]) -> dict[str, Any]:
 
 
 async def start(ctx: RequestContext) -> web.StreamResponse:
-    record = await started(ctx, await _request(ctx))
+    files, fields = await requested_files(ctx), await ctx.json()
+    asked, confirmed = await _request(ctx, files, fields), fields.get("confirmed", [])
+    is_pair = isinstance(confirmed, list) and [*map(type, confirmed)] == [int, int]
+    if confirmed and not (is_pair and min(confirmed) > 0 and asked.replace):
+        raise _invalid(ctx, "confirmed")
+    record = await started(ctx, asked, confirmed=confirmed)
     return as_json({"job": _job_json(ctx, await folder_jobs(ctx), record)})
 
 
 async def preview(ctx: RequestContext) -> web.StreamResponse:
     """Respond with a `refusal`, or with the counted files, their obstacles and the effects."""
-    jobs, asked = await folder_jobs(ctx), await _request(ctx)
+    files, fields = await requested_files(ctx), await ctx.json()
+    jobs, asked = await folder_jobs(ctx), await _request(ctx, files, fields)
     run, hindrance = jobs.draft(asked), jobs.hindrance(asked)
     await run.authorize()
     if refusal := _refusal(ctx, asked) or (hindrance and ctx.message(hindrance.message)):
@@ -345,7 +352,9 @@ def _rest(record: Record) -> dict[str, Any] | None:
     if record.is_active or not (items := [chosen.items[number] for number in record.left]):
         return None
     (source, target), options = items[0], {"replace": request.replace, "skip": request.skip}
-    fields = options | {"kind": request.kind, "bucket": request.target.hex()}
+    fields: dict[str, Any] = options | {"kind": request.kind, "bucket": request.target.hex()}
+    if request.replace:  # "Continue" does not ask again.
+        fields["confirmed"] = [record.created_ms, record.created_clock]
     if chosen.is_contents:
         excluded = sorted(map(bytes.decode, chosen.excluded))
         everything = {"folder": source.decode(), "search": chosen.search, "except": excluded}

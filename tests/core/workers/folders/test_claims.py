@@ -38,10 +38,10 @@ def test_an_announcement_is_bounded_and_covers_every_name():
 
 @slow
 @simulated
-async def test_a_single_node_stores_nothing(h):
+async def test_a_single_node_announces_nothing(h):
     await h.put("a/1")
     await h.run("move", "a/", "b/")
-    assert h.catalog.settings_count == 0
+    assert h.catalog.settings_count == 1 and list(h.catalog.settings("")) == ["stopped-renames"]
 
 
 def caller(cluster):

@@ -49,7 +49,9 @@ async def test_a_member_completes_or_reverses_it_without_a_question(h, how, name
     assert plan.is_continued and not plan.doubts
     assert (await h.run("move", *names, by="mia")).state == "finished"
     assert (h.grants("ann"), h.link("folder").key) == ({names[1]: "read"}, names[1])
-    assert h.catalog.settings("stopped") == {}
+    # Only the jobs' own notes remain. A move that was reversed has never been finished.
+    is_unfinished = [stamp > 0 for _, stamp in h.catalog.setting("stopped-renames")]
+    assert is_unfinished == ([False] if names[0] == "Old/" else [False, True])
 
 
 @pytest.mark.parametrize("how", ["upload", "rename", "unseen"])

@@ -1,0 +1,127 @@
+"""Keeps the history with a document that a program saves by renaming, as Office does:
+
+    PUT new.tmp,  MOVE document -> old.tmp,  MOVE new.tmp -> document,  DELETE old.tmp
+
+Each step after the upload is a rename, so none needs quota. Only the current version moves to the
+backup name, and it records the document's name. When the backup is deleted or replaced, it returns
+to the document as an old version. Names are only hints: a wrong guess loses no content.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from itertools import takewhile
+from posixpath import splitext
+from typing import Final
+
+from garage_lite.core.errors import AccessDenied, DiskFull
+from garage_lite.core.limits import KIB
+from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.file_dates import Headers
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
+from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, writer_of
+from garage_lite.core.store.files.selection import parent_of
+from garage_lite.core.store.files.transfer import NotTransferred
+from garage_lite.core.store.files.tree import Name
+from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.versions.rename_plan import Options
+from garage_lite.core.store.versions.scan import START, page_after
+
+_is_temporary: Final = re.compile(
+    rb"(?i:~|\.(te?mp|bak|part|partial|crdownload|crswap)|___jb_(tmp|old)___)\Z"
+    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913)\Z"
+    rb"|\.sb-[0-9a-f]{8}-\w{6}(/|\Z)|(^|/)\.TemporaryItems/"
+).search
+_is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
+_is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
+_SAVE_US: Final = 3_600_000_000
+"""A file that may be no backup is treated as one only for this long."""
+_SHORT_VERSIONS: Final = 16
+"""A cluster on slow links renames this many within the time that a client waits."""
+
+
+def _is_backup(old: bytes, new: bytes) -> bool:
+    """Blender's `a.blend1` and the usual `a.doc.old` only extend the name."""
+    is_extended = splitext(old)[1] and new.startswith(old) and parent_of(old) == parent_of(new)
+    return bool(_is_temporary(new) or is_extended)
+
+
+def may_be_save(source: Name, target: Name, headers: Headers) -> bool:
+    """`headers` have the media type of the new name, if it has a known one."""
+    old, new = source.path, target.path
+    if source.files.bucket.id != target.files.bucket.id:
+        return False
+    if parent_of(old) != parent_of(new):
+        return bool(_is_temporary(old) or (_is_temporary(new) and not target.exists))
+    loses_type = not headers and splitext(old)[1].lower() != splitext(new)[1].lower()
+    return bool(_is_temporary(old) or _is_temporary(new) or loses_type)
+
+
+async def _newest(name: Name, limit: int) -> list[VersionEntry]:
+    page = await page_after(name.files.store.listing, name.files.bucket.id, START, name.key, limit)
+    return [each for each in page.entries if each.key == name.key]
+
+
+async def has_long_history(name: Name) -> bool:
+    return len(await _newest(name, _SHORT_VERSIONS + 1)) > _SHORT_VERSIONS
+
+
+async def move(source: Name, target: Name, replace: bool, headers: Headers) -> None:
+    """Move a file, and give it those of the headers that it lacks. Raises like `Files.move`."""
+    files, old, new = source.files, source.path, target.path
+    by = files.writer, old.decode()
+    options = Options(headers, "all", (*by, False) if files.writer and not target.exists else None)
+    if files.bucket.versioning.value != Versioning.OFF and may_be_save(source, target, headers):
+        if _is_temporary(old) or new[len(parent_of(new)) :] in old[len(parent_of(old)) :]:
+            await discard(source, keeps_current=True)
+            options = Options(headers, "undeleted")
+        else:
+            is_backup = await return_backup(target, old) or _is_backup(old, new)
+            if is_backup or not target.exists:
+                is_alone = is_backup or await has_long_history(source)
+                options = Options(headers, "current" if is_alone else "all", (*by, True))
+    await files.move(old, target.files, new, replace=replace, options=options)
+
+
+async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
+    """If a file is the backup of a save, make it an old version of its document and return True."""
+    files, version = name.files, name.version
+    note = version.attributes.entries.get(RENAMED_BY) if version and not version.null else None
+    if not (note and note.value and note.value[2]) or note.value[1].encode() == name.path:
+        return False
+    document = note.value[1].encode()
+    is_recent = abs(files.store.clock.now_us() - note.timestamp_us) < _SAVE_US
+    is_saved = any(await files.store.objects.heads(files.bucket.id, [document]))
+    # Two signs are enough: some programs keep a backup, and some clients upload the document late.
+    if replaced_by == document or bool(_is_temporary(name.path)) + is_recent + is_saved >= 2:
+        with suppress(NotTransferred, AccessDenied, DiskFull):  # It can still go to the bin.
+            options = Options(
+                extent="undeleted" if _is_backup(document, name.path) else "all", is_old=True
+            )
+            await files.rename(name.path, document, True, options)
+            return True
+    return False
+
+
+async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool = False) -> bool:
+    """Remove an editor's lock or swap file or an empty temporary file without using the bin, and
+    return True. It must have only versions that this key has written under this name."""
+    files, key, limit = name.files, name.key, 100
+    size_max = KIB if _is_lock_file(key) else float("inf") if _is_swap_file(key) else 0
+    is_candidate = size_max or keeps_current or is_temporary or _is_temporary(key)
+    if not (is_candidate and files.writer) or may_hold_locks(files.bucket):
+        return False
+    found = [*takewhile(lambda each: not each.is_marker, await _newest(name, limit))]
+    wanted = [
+        DeleteKey(key, each.version_id)
+        for each in found[keeps_current:]
+        if each.size <= size_max
+        and writer_of(each.attributes) == files.writer
+        and RENAMED_FROM not in each.attributes.entries
+    ]
+    if not wanted or not len(wanted) + keeps_current == len(found) < limit:
+        return False
+    results = await files.store.objects.delete_many(files.bucket, wanted)
+    return not any(isinstance(each, Exception) for each in results)
