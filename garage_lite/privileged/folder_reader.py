@@ -7,6 +7,7 @@ closed, and a disk that hangs blocks only this process.
 The node connects to an abstract Unix socket, and both sides prove that they know the reader's
 secret. Requests and rows are lines of JSON. A row is [key, size, stamp], where the stamp is
 "MTIME_NS:CTIME_NS", or "!PROBLEM" for what can't be copied. A folder's key ends with a slash.
+In a listing, RENAMED follows the times if a name in the path is not UTF-8.
 
     ["list"]                        a row for each file, empty folder and problem; then as "check"
     ["stat", key]                   the key's row
@@ -21,6 +22,7 @@ import errno
 import json
 import logging
 import os
+import re
 import select
 import socket
 import stat
@@ -40,6 +42,8 @@ IDLE_SECONDS: Final = 900.0
 """How long a reader waits for a node that has stopped."""
 LOST: Final = "!lost"
 SYSTEM: Final = "!system"
+RENAMED: Final = "*"
+_NOT_WESTERN: Final = re.compile(rb"[\x81-\x83\x86-\x89\x8d\x8f\x90\x9d]|[\x80-\xff]{4}")
 _PROOF_SECONDS: Final = 5.0
 _FLAGS: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY
 _SYSTEM_FOLDERS: Final = (
@@ -87,6 +91,23 @@ def _opened(name: bytes, parent: int | None, flags: int = os.O_DIRECTORY) -> Ite
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+def _readable(name: bytes, folder: int) -> str | None:
+    """Read a name that is not UTF-8 as Windows-1252, or else escape it. None if both are taken."""
+    texts = [] if _NOT_WESTERN.search(name) else [name.decode("cp1252")]
+    texts.append("".join(chr(byte) if byte < 0x80 else f"%{byte:X}" for byte in name))
+    return next((text for text in texts if _on_disk(text, folder) == name), None)
+
+
+def _on_disk(text: str, folder: int) -> bytes:
+    """Reverse `_readable`. Only bytes above ASCII can differ, so no slash or dot can appear."""
+    name = text.encode()
+    unescaped = re.sub(rb"%([89A-F][0-9A-F])", lambda found: bytes([int(found[1], 16)]), name)
+    for each in (name, text.encode("cp1252", "xmlcharrefreplace"), unescaped):
+        if os.access(each, os.F_OK, dir_fd=folder, follow_symlinks=False):
+            return each
+    return name
 
 
 def _identity(found: os.stat_result) -> tuple[int, int]:
@@ -173,20 +194,18 @@ class FolderReader:
     @contextmanager
     def _open(self, key: str) -> Iterator[int]:
         """Open a path one name at a time, so that it can't pass a link or a mount."""
-        *folders, last = key.encode().split(b"/")
+        *folders, last = key.split("/")
         with ExitStack() as stack:
             at = stack.enter_context(_opened(self._path, None))
-            if _identity(os.fstat(at)) != _identity(self._root) or b".." in (*folders, last):
+            if _identity(os.fstat(at)) != _identity(self._root) or ".." in (*folders, last):
                 raise OSError(errno.ENOENT, os.strerror(errno.ENOENT))
             for name in folders:
-                at = stack.enter_context(_opened(name, at))
+                at = stack.enter_context(_opened(_on_disk(name, at), at))
                 if os.fstat(at).st_dev != self._root.st_dev:
                     raise OSError(errno.EXDEV, "mount")
-            yield stack.enter_context(_opened(last, at, 0)) if last else at
+            yield stack.enter_context(_opened(_on_disk(last, at), at, 0)) if last else at
 
     def _row(self, key: str, found: os.stat_result) -> Row:
-        if stat.S_ISLNK(found.st_mode):
-            return key, 0, "!link"
         if _identity(found) in self._private or key.rpartition("/")[2] in _NODE_FILES:
             return key, 0, "!node"
         stamp = f"{found.st_mtime_ns}:{found.st_ctime_ns}"
@@ -209,7 +228,7 @@ class FolderReader:
                     raise OSError(errno.EPERM, "node")
                 for entry in entries:
                     is_empty = False
-                    yield from self._child(key, os.fsencode(entry.name), folder)
+                    yield from self._child(key, entry, folder)
                 if is_empty and key:
                     yield self._row(key, found)
         except OSError as error:
@@ -217,22 +236,27 @@ class FolderReader:
         except RecursionError:
             yield key, 0, "!long"
 
-    def _child(self, above: str, name: bytes, folder: int) -> Iterable[Row]:
-        text = name.decode(errors="backslashreplace")
-        key = above + text
-        if text.encode() != name:
-            return [(key, 0, "!encoding")]
-        if len(key.encode()) > KEY_BYTES_MAX:
-            return [(key, 0, "!long")]
-        if key in _SYSTEM_FOLDERS:
+    def _child(self, above: str, entry: os.DirEntry[str], folder: int) -> Iterable[Row]:
+        text = (name := os.fsencode(entry.name)).decode(errors="backslashreplace")
+        readable = text if text.encode() == name else _readable(name, folder)
+        if (key := above + (readable or text)) in _SYSTEM_FOLDERS:
             return [(key, 0, SYSTEM)]
         try:
-            found = os.lstat(name, dir_fd=folder)
+            key += "/" if entry.is_dir(follow_symlinks=False) else ""
+            if stat.S_ISLNK((found := os.lstat(name, dir_fd=folder)).st_mode):
+                target = os.readlink(name, dir_fd=folder)  # ntfs-3g puts its error there.
+                problem = "!cloud" if b" tag 0x9" in target else "!reparse"
+                return [(key, 0, problem if target.startswith(b"unsupported reparse") else "!link")]
         except OSError as error:
-            return [self._failure(key, error)]
-        if stat.S_ISDIR(found.st_mode):
-            return self._walk(f"{key}/", name, folder)
-        return [self._row(key, found)]
+            is_date = error.errno == errno.EOVERFLOW
+            return [(key, 0, "!date") if is_date else self._failure(key, error)]
+        key = key.removesuffix("/") + ("/" if stat.S_ISDIR(found.st_mode) else "")
+        if readable is None or len(key.encode()) > KEY_BYTES_MAX:
+            return [(key, 0, "!long" if readable else "!encoding")]
+        rows = self._walk(key, name, folder) if key.endswith("/") else [self._row(key, found)]
+        if readable == text:
+            return rows
+        return ((*row[:2], row[2] + ("" if row[2][0] == "!" else RENAMED)) for row in rows)
 
     def _read(self, client: socket.socket, key: str, offset: int = 0, length: int = 0) -> Row:
         end = offset + length

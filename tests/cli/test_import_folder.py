@@ -55,6 +55,10 @@ def test_a_folder_as_people_type_it(node, tmp_path):
         (["./full", "--versions"], "does not apply"),
         (["./full", "--bucket", "No Name"], "was not started"),
         (["./full", "--bucket", "name/../x"], "two dots"),
+        (["./full", "--check", "--overwrite"], "can't be combined"),
+        (["./full", "--keep-both", "--overwrite"], "can't be combined"),
+        (["./full", "--check"], "NoSuchBucket"),
+        (["http://127.0.0.1:1", "--check"], "only to a folder"),
         (["./meta/metalog"], "part of a node"),
     ],
 )
@@ -95,6 +99,17 @@ def test_names_that_a_drive_cannot_tell_apart_and_replacements_are_reported(node
     assert [each["count"] for each in report["notes"] if "Unicode" in each["message"]] == [2]
     write_files(tmp_path / "one", {"a": b"another"})
     assert "has replaced" in imported(node, tmp_path / "one", "--bucket", "names").stdout
+
+
+def test_the_report_says_whether_the_source_can_be_erased(node, tmp_path):
+    write_files(tmp_path, {"a": b"x"})
+    assert "with --check" in imported(node, tmp_path, "--bucket", "erase").stdout
+    assert "You can erase" in node.cli("import", str(tmp_path), "--bucket", "erase", "--check")
+    write_files(tmp_path, {f"new/{n}": b"x" for n in range(150)})
+    done = imported(node, tmp_path, "--bucket", "erase", "--check")
+    assert done.returncode == 1 and "Don't erase" in done.stdout
+    assert " 150  erase/new/\n" in done.stdout
+    assert node.cli("import-status", "--full").count("\tIt is not here.") == 150
 
 
 def test_the_node_s_own_files_can_not_be_imported(node):

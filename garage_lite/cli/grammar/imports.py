@@ -22,6 +22,8 @@ COMMANDS: Final = (
         value_option("--users", "FILE", "Import MinIO's users from `mc admin cluster iam export`"),
         flag("--versions", "Also copy older versions and delete markers"),
         flag("--overwrite", "Replace objects that were written here and differ"),
+        flag("--keep-both", "Give a file a number if a different one has its name"),
+        flag("--check", "Only compare a folder with the bucket, and change nothing"),
         flag(
             "--recheck",
             "Also compare the tags and locks of unchanged objects, or the content of files",
@@ -49,6 +51,7 @@ COMMANDS: Final = (
         Positional("ID", "Id of an earlier import, or its prefix", required=False),
         flag("--list", "List the recent imports and their progress instead"),
         flag("--cancel", "Stop the running import"),
+        flag("--full", "Print only the full list of what was left out, replaced or renamed"),
         shows=True,
         examples=("--list",),
         run="remote.imports:status",

@@ -51,7 +51,7 @@ async def require_own_bucket(api: Api, request: StartFolderImportRequest) -> Non
     if all(name not in each["globalAliases"] for each in await api.call(ops.ListBuckets({}))):
         return
     for each in await api.call(ops.ListImports()):
-        if reader and each["url"] == reader["name"]:
+        if reader and each["url"] == reader["name"] and not each.get("check"):
             earlier = await api.call(ops.GetImport({"id": each["id"]}))
             if any(bucket["name"] == name for bucket in earlier["buckets"]):
                 return
@@ -87,6 +87,8 @@ def start_reader(context: Context) -> tuple[StartFolderImportRequest, Callable[[
         "bucket": bucket,
         "overwrite": values["overwrite"],
         "recheck": values["recheck"],
+        "keepBoth": values["keep_both"] or None,  # An older node refuses all values but null.
+        "check": values["check"] or None,
     }
     return request, partial(os.kill, process, signal.SIGTERM)
 

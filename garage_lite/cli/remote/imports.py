@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import groupby
 from typing import TYPE_CHECKING, Final, TypedDict
 
 from garage_lite.cli.remote.import_folder import names_folder, require_own_bucket, start_reader
@@ -42,7 +43,7 @@ _RETRY: Final = (
     "Run the same import again to copy what is missing. If an object fails again, resolve the"
     " cause that the report names."
 )
-_RESOLVE: Final = "Repeating the import will not help until you resolve the causes named above."
+_RESOLVE: Final = "Resolve the causes named above before you repeat the import."
 
 
 def start(context: Context) -> None:
@@ -50,6 +51,8 @@ def start(context: Context) -> None:
     if names_folder(context):
         return _start_folder(context)
     values = context.values
+    if values["check"] or values["keep_both"]:
+        raise CommandFailed("--check and --keep-both apply only to a folder, not to an S3 server.")
     request: StartImportRequest = {
         "url": values["source"],
         "caCertificate": read_certificate(values["ca_cert"], "--ca-cert: ", "cannot read"),
@@ -75,7 +78,7 @@ def _start_folder(context: Context) -> None:
 
     async def run(context: Context, api: Api) -> None:
         with _refusals():
-            if not context.values["bucket"]:
+            if not (context.values["bucket"] or request["check"]):
                 await require_own_bucket(api, request)
             job = await api.call(ops.StartFolderImport(request), named=False)
         unstarted.pop_all()
@@ -122,6 +125,8 @@ async def status(context: Context, api: Api) -> None:
     values = context.values
     if values["list"] and (values["cancel"] or values["id"]):
         raise CommandFailed("--list takes neither an id nor --cancel.")
+    if values["full"] and (values["list"] or values["cancel"] or context.json.is_wanted):
+        raise CommandFailed("--full can't be combined with --list, --cancel or --json.")
     jobs = await api.call(ops.ListImports())
     if values["list"]:
         context.json.show(jobs)
@@ -138,6 +143,8 @@ async def status(context: Context, api: Api) -> None:
         raise CommandFailed("Several imports have an id with that prefix.")
     if values["cancel"] and jobs[0]["state"] != "running":
         raise CommandFailed("That import is not running.")
+    if values["full"]:
+        return await _print_full_list(api, jobs[0]["id"])
     operation = ops.CancelImport if values["cancel"] else ops.GetImport
     job = await api.call(operation({"id": jobs[0]["id"]}))
     _print_header(job)
@@ -147,6 +154,15 @@ async def status(context: Context, api: Api) -> None:
         print("\nThe import was canceled. The objects already copied are kept.")
     else:
         _check_outcome(job)
+
+
+async def _print_full_list(api: Api, id: str, offset: int | None = 0) -> None:
+    while offset is not None:
+        job = await api.call(ops.GetImport({"id": id, "listOffset": offset}))
+        if job["state"] == "running":
+            raise CommandFailed("The import is still running. Its list is ready when it ends.")
+        print(job["listText"], end="")
+        offset = job["listNext"]
 
 
 def _credential(context: Context, variable: str, what: str, *, shown: bool = False) -> str:
@@ -254,11 +270,23 @@ def _print_report(job: ImportReport) -> None:
     if more := counts["failed"] + counts["conflicts"] - len(job["failures"]):
         missed.append(f"... and {more} more")
     print_list("NOT COPIED", missed)
+    lines = []
+    for message, group in groupby(job.get("causes", ()), lambda each: each["message"]):
+        places = {f"{each['bucket']}/{each['key']}": each["count"] for each in group}
+        lines.append(f"{message} ({sum(places.values())})")
+        lines += [f"{count:8}  {path}" for path, count in places.items()]
+    print_list("BY CAUSE AND FOLDER", lines and [*lines, f"All: {_FOLLOW} {job['id']} --full"])
+    if advice := job.get("advice"):
+        print(f"\n{advice}")
 
 
 def _check_outcome(job: ImportReport) -> None:
     """Raise CommandFailed if anything was not copied."""
     counts = job["counts"]
+    if job.get("check"):
+        if not job["complete"]:
+            raise CommandFailed(f"The check has not passed: {job['error'] or _progress(job)}")
+        return
     if job["complete"]:
         copied = (
             f"{format_count(counts['copied'], 'object')} copied "

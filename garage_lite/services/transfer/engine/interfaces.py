@@ -5,6 +5,7 @@ TransferError
     ObjectChanged   the object is looked up again, and then copied
   ObjectError       this key is reported, and the others are still copied
     ObjectGone      the source no longer has the object, which is no failure
+    ObjectSkipped   the entry has nothing to copy, and is not counted
     ObjectConflict  the destination has an object that must not be replaced
   FatalError        no other key of the bucket can succeed
 """
@@ -39,6 +40,10 @@ class ObjectError(TransferError):
 
 
 class ObjectGone(ObjectError):
+    pass
+
+
+class ObjectSkipped(ObjectError):
     pass
 
 

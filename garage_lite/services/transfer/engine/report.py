@@ -93,10 +93,10 @@ class Report:
 
     def add_failure(self, bucket: str, key: str, message: str) -> None:
         if len(self.failures) < FAILURES_MAX:
-            self.failures.append(KeyMessage(bucket, _text(key), _text(message)))
+            self.failures.append(KeyMessage(bucket, report_text(key), report_text(message)))
 
     def add_note(self, bucket: str, key: str, message: str) -> None:
-        message = _text(message)
+        message = report_text(message)
         same = [note for note in self.notes if note.message == message]
         known = next((note for note in same if note.bucket == bucket), None)
         if known is None and same and len(self.notes) >= NOTES_MAX // 2:
@@ -104,7 +104,7 @@ class Report:
         if known is not None:
             known.count += 1
         elif len(self.notes) < NOTES_MAX:
-            self.notes.append(KeyMessage(bucket, _text(key), message))
+            self.notes.append(KeyMessage(bucket, report_text(key), message))
 
     def mark_retryable(self, bucket: str = "") -> None:
         if bucket not in self.retryable:
@@ -132,7 +132,7 @@ class Report:
         return Counts(**summed)
 
 
-def _text(text: str) -> str:
+def report_text(text: str) -> str:
     """Shorten a source's text, and replace what is not Unicode."""
     short = shortened(text, _TEXT_CHARS_MAX)
     return short if short.isprintable() else short.encode(errors="replace").decode()

@@ -16,11 +16,13 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.transfer.client.backoff import may_pass
 from garage_lite.services.transfer.engine.interfaces import (
     Destination,
+    Entry,
     History,
     ObjectChanged,
     ObjectConflict,
     ObjectError,
     ObjectGone,
+    ObjectSkipped,
     TemporaryError,
     TransferSource,
 )
@@ -45,6 +47,8 @@ class RunOptions:
     """Keys in progress at a time."""
     on_extra: Callable[[str], None] | None = None
     """Called with each key that the destination lists and the source has not listed so far."""
+    on_outcome: Callable[[Entry, str | None], Awaitable[None]] = lambda *_: asyncio.sleep(0)
+    """Called with each entry that was copied, and None, or that was not, and the cause."""
 
 
 async def count_source(source: TransferSource, report: Report, bucket: str) -> None:
@@ -196,12 +200,13 @@ class _Run:
             self._failures_in_a_row = 0
         except ObjectGone:
             counts.gone += 1
-        except ObjectConflict as error:
-            counts.conflicts += 1
-            self._report.add_failure(self._bucket, pair.key, str(error))
+        except ObjectSkipped as error:
+            transfer.note(str(error))
         except (ObjectError, TemporaryError) as error:
-            counts.failed += 1
+            counts.conflicts += isinstance(error, ObjectConflict)
+            counts.failed += not isinstance(error, ObjectConflict)
             self._report.add_failure(self._bucket, pair.key, str(error))
+            await self._options.on_outcome(pair.wanted[0], str(error))
             if isinstance(error, TemporaryError):
                 self._report.mark_retryable(self._bucket)
                 self._failures_in_a_row += 1
@@ -233,6 +238,7 @@ class _Run:
             else:
                 self._counts.copied += 1
                 self._counts.copied_bytes += size
+                await self._options.on_outcome(wanted[0], None)
             return
         if is_stable:
             raise ObjectError(f"The object is not as the listing describes it. {cause}")

@@ -6,6 +6,7 @@ differences    names the properties of an object that the import has changed
 folder_job     runs the import of a folder or a disk
 folder_source  a folder as the source of the engine
 job            runs one import, bucket by bucket
+journal        the full list of what an import left out or changed
 operations     the admin operations
 outage         waits while the source is down
 plan           decides which versions of a key to copy

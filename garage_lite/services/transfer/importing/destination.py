@@ -43,8 +43,8 @@ from garage_lite.services.transfer.engine.interfaces import (
     TransferError,
     TransferSource,
 )
-from garage_lite.services.transfer.engine.report import Report
 from garage_lite.services.transfer.engine.retry import retry
+from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.plan import (
     VERSIONS_PER_KEY_MAX,
     Plan,
@@ -70,6 +70,9 @@ CONFLICT: Final = (
     "A different object was written here or came from another source. It was kept. To replace it,"
     " import again with --overwrite."
 )
+_LATER: Final = coded(
+    "import.later", "It was changed, moved or deleted here after the import began, and stays so."
+)
 _LOST: Final = coded(
     "import.lost_here",
     "The object here can't be read, and this source did not write it. It was kept. To replace it,"
@@ -86,7 +89,7 @@ class LocalDestination:
         catalog: CatalogCache,
         bucket: BucketId,
         options: ImportOptions,
-        report: Report,
+        journal: Journal,
     ) -> None:
         self._target = target
         self._tables = target.storage.tables
@@ -94,26 +97,25 @@ class LocalDestination:
         self._catalog = catalog
         self._bucket_id = bucket
         self._options = options
-        self._report = report
+        self._journal = journal
 
     async def _locally(self, step: Callable[[], Awaitable[T]]) -> T:
         async def attempt() -> T:
             with local_errors():
                 return await step()
 
-        return await retry(self._report, attempt)
+        return await retry(self._journal.record.report, attempt)
 
     # --- what is here
 
     def listing(self) -> AsyncGenerator[History, None]:
         return self._histories(b"") if self._options.versions else self._objects()
 
-    async def _objects(self) -> AsyncGenerator[History, None]:
+    async def _objects(self, prefix: bytes = b"") -> AsyncGenerator[History, None]:
         after, inclusive = b"", False
         while True:
-            page = await self._locally(
-                partial(self._listing.objects, self._bucket_id, after=after, inclusive=inclusive)
-            )
+            read = partial(self._listing.objects, self._bucket_id, prefix=prefix)
+            page = await self._locally(partial(read, after=after, inclusive=inclusive))
             for entry in page.entries:
                 yield (_entry(entry),)
             if page.next is None:
@@ -204,7 +206,16 @@ class LocalDestination:
                 is_changed |= await self._update_details(source, entry, here, transfer)
         if not plan.missing:
             return 0 if is_changed else None
+        self._require_unchanged(wanted[0], current or await self._version(key))
         return await self._copy_missing(source, plan, current, transfer)
+
+    def _require_unchanged(self, entry: Entry, newest: ObjectVersion | None) -> None:
+        """Raise ObjectConflict if a copy would undo what a user did after the import began."""
+        confirmed, clock = self._journal.record.confirmation, self._target.storage.clock
+        is_later = newest and confirmed and confirmed.is_before(newest, clock)
+        is_ours = newest and self._is_imported(newest)
+        if not is_ours and (is_later or self._journal.was_copied(entry)):
+            raise ObjectConflict(_LATER)
 
     async def _is_lost(self, here: Entry, current: ObjectVersion | None) -> bool:
         """Return whether a version lacks some of its content, so that it counts as no copy."""

@@ -8,10 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator
+import re
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, closing
 from decimal import Decimal
 from functools import partial
+from itertools import count
+from posixpath import splitext
 from typing import Final
 from unicodedata import normalize
 
@@ -26,6 +29,7 @@ from garage_lite.core.store.files.selection import parent_of, paths_to
 from garage_lite.core.store.objects.requests import ANY, PutRequest, WriteCondition
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import code_of, coded
+from garage_lite.privileged.folder_reader import RENAMED, SYSTEM
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
@@ -34,6 +38,7 @@ from garage_lite.services.transfer.engine.interfaces import (
     KeyTransfer,
     ObjectConflict,
     ObjectError,
+    ObjectSkipped,
     TemporaryError,
     TransferError,
     TransferSource,
@@ -63,6 +68,15 @@ _UNCLEAN: Final = coded(
     " to a Linux computer, eject it, and import again.",
 )
 _REPLACED: Final = coded("import.replaced", "It has replaced an earlier file of this name.")
+_NUMBERED: Final = coded("import.numbered", "It got a number, because another file has its name.")
+_RENAMED: Final = coded("import.renamed", "Its path was converted from another encoding.")
+_MISSING: Final = coded("import.missing", "It is not here. Import it, unless you have moved it.")
+_DIFFERS: Final = coded("import.differs", "The file here has other content, or can't be read.")
+_LINKS: Final = coded("import.links", "Links and special files have no content, and were left out.")
+_SYSTEM: Final = coded("import.system", "This folder belongs to the system, and was left out.")
+_SKIPPED: Final = {"!link": _LINKS, "!special": _LINKS, SYSTEM: _SYSTEM}
+_NUMBERED_ID: Final = "numbered"
+"""Stands for the source of a numbered copy, so that no source's file of that name replaces it."""
 _CLASH: Final = coded(
     "import.clash", "A file and a folder would have the same name here. Rename one of them."
 )
@@ -71,6 +85,7 @@ _LOOKS_ALIKE: Final = coded(
     "Its path also exists here in another Unicode form. Both are kept. Rename one, because some"
     " programs show only one of them.",
 )
+_Opener = Callable[[], SourceBody]
 
 
 class FolderImport(ImportSteps):
@@ -99,14 +114,11 @@ class FolderImport(ImportSteps):
         with closing(FolderSource(secret, access.prefix)) as source:
             bucket_id = await self._local_bucket(name, with_bin=True)
             target, catalog = self._target(access.origin), self._context.access.catalog
-            here = FileDestination(target, catalog, bucket_id, self._record.options, self._report)
+            here = FileDestination(target, catalog, bucket_id, self._record.options, self._journal)
             # The copy has its own listing, and reports any error that the count meets.
             async with in_background(count_source(source, self._report, name)):
                 await self._copy_in_passes(source, here, name, RunOptions(_FILES_AT_A_TIME))
             await source.check()
-        for key in sorted(source.system_folders):
-            note = coded("import.system", "This folder belongs to the system, and was left out.")
-            self._report.add_note(name, key, note)
 
     async def _open_disk(self, bucket: BucketRecord) -> str:
         try:
@@ -164,59 +176,97 @@ class FileDestination(LocalDestination):
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
-        try:
-            return await self._store_file(source, wanted[0], transfer)
-        except (ObjectError, TemporaryError) as error:  # The report has only the first ones.
-            log.warning("The import of %r failed: %s", wanted[0].key, error)
-            raise
-
-    async def _store_file(
-        self, source: TransferSource, entry: Entry, transfer: KeyTransfer
-    ) -> int | None:
+        entry, options = wanted[0], self._options
+        if note := _SKIPPED.get(entry.etag):
+            await self._journal.add_line(entry.key, note)
+            raise ObjectSkipped(note)
         require_readable(entry)
         if entry.size > OBJECT_BYTES_MAX:
             raise ObjectError("The object is larger than the largest that can be stored here.")
-        key, options = entry.key.encode(), self._options
+        key, source_id = entry.key, self._target.source_id
         date = f"{Decimal(entry.etag.partition(':')[0]).scaleb(-9):f}"
         open_body = partial(SourceBody, source, entry, 0, entry.size, transfer, None)
-        current = await self._version(entry.key)
-        if current is not None and not current.has_data:
-            current = None
-        if current is not None:
-            is_ours = self._is_imported(current)
-            if current.size == entry.size and not await self._is_lost(entry, current):
-                has_date = dict(current.meta.headers).get(FILE_DATE_HEADER) == date
-                if is_ours and has_date and not options.recheck:
-                    return None
-                if (has_date or not is_ours) and await self._locally(
-                    lambda: self._has_same_bytes(open_body(), current)
-                ):
-                    if not is_ours:
-                        transfer.note(SAME_CONTENT)
-                    return None
-            if not (is_ours or options.overwrite):
-                raise ObjectConflict(CONFLICT)
-        else:
-            await self._locally(partial(self._check_new_name, key, transfer))
+        newest = await self._version(key)
+        current = newest if newest is not None and newest.has_data else None
+        is_ours = current is not None and self._is_imported(current)
+        is_exact, is_repair = options.check or options.keep_both, False
+        if current is not None and current.size == entry.size:
+            has_date = dict(current.meta.headers).get(FILE_DATE_HEADER) == date
+            is_trusted = not options.recheck and (not is_exact or self._journal.was_copied(entry))
+            if await self._is_lost(entry, current):
+                is_repair = is_ours and has_date
+            elif is_ours and has_date and is_trusted:
+                return None
+            elif (is_exact or has_date or not is_ours) and await self._locally(
+                partial(self._has_same_bytes, open_body, current)
+            ):
+                if not (is_ours or options.check):
+                    transfer.note(SAME_CONTENT)
+                return None
+        if is_exact and await self._has_other_copy(entry, open_body, is_taken=current is not None):
+            return None
+        if options.check:
+            raise ObjectError(_DIFFERS if current else _MISSING)
+        if current is not None and options.keep_both and not is_repair:
+            key, source_id = await self._free_name(source, entry), _NUMBERED_ID
+            current = newest = None
+        self._require_unchanged(entry, newest)
+        if current is None:
+            await self._locally(partial(self._check_new_name, key.encode(), transfer))
+        elif not (is_ours or options.overwrite):
+            raise ObjectConflict(CONFLICT)
         if not options.overwrite:
-            await self._check_null_version(entry.key)
+            await self._check_null_version(key)
 
         async def put() -> None:
             async with aclosing(open_body()) as body:
                 request = PutRequest(
                     await self._bucket(),
-                    key,
+                    key.encode(),
                     body,
-                    (("content-type", media_type(None, key)), (FILE_DATE_HEADER, date)),
+                    (("content-type", media_type(None, key.encode())), (FILE_DATE_HEADER, date)),
                     guard=WriteCondition(None if current else ANY, if_version=current),
-                    attributes=tags.initial_attributes(()).set(IMPORTED, self._target.source_id, 0),
+                    attributes=tags.initial_attributes(()).set(IMPORTED, source_id, 0),
                 )
                 await self._target.objects.put(request)
 
         await self._locally(put)
         if current is not None and current.size:
-            transfer.note(_REPLACED)
+            transfer.note(note := _REPLACED)
+        elif key != entry.key or entry.etag.endswith(RENAMED):
+            note = _RENAMED if key == entry.key else _NUMBERED
+        if note:
+            await self._journal.add_line(key, note, is_change=True)
         return entry.size
+
+    async def _has_other_copy(self, entry: Entry, open_body: _Opener, *, is_taken: bool) -> bool:
+        """Look at all numbers, because the owner may have deleted some, or the first file."""
+        if entry.key.endswith("/"):
+            return await self._locally(partial(self._exists, entry.key.encode()))
+        stem, extension = splitext(entry.key)
+        async with aclosing(self._objects(f"{stem} (".encode())) as listing:
+            async for (other,) in listing:
+                if (
+                    other.size == entry.size
+                    and re.sub(r"^ \(\d+\)", "", other.key.removeprefix(stem)) == extension
+                    and (version := await self._version(other.key))
+                    and (is_taken or version.attributes.get(IMPORTED) == _NUMBERED_ID)
+                    and await self._locally(partial(self._has_same_bytes, open_body, version))
+                ):
+                    return True
+        return False
+
+    async def _free_name(self, source: TransferSource, entry: Entry) -> str:
+        """Return a numbered name that no file or folder has, here or at the source."""
+        for number in count(2):
+            key = f" ({number})".join(splitext(entry.key))
+            require_readable(entry._replace(key=key))
+            paths = (key.encode(), f"{key}/".encode())
+            if not any([await self._locally(partial(self._exists, each)) for each in paths]):
+                stamp = (await source.lookup(key))[0].etag
+                if stamp.startswith("!") and stamp != "!special":  # That is a folder's stamp.
+                    break
+        return key
 
     async def _check_new_name(self, key: bytes, transfer: KeyTransfer) -> None:
         """On a drive, a folder hides a file of its name, and two Unicode forms look the same."""
@@ -234,10 +284,10 @@ class FileDestination(LocalDestination):
             return any(await self._target.objects.heads(self._bucket_id, [path]))
         return bool((await self._listing.objects(self._bucket_id, prefix=path, limit=1)).entries)
 
-    async def _has_same_bytes(self, body: SourceBody, version: ObjectVersion) -> bool:
+    async def _has_same_bytes(self, open_body: _Opener, version: ObjectVersion) -> bool:
         """Read both sides. A version that is damaged or needs an SSE-C key counts as different."""
         theirs, ours = blake3(), blake3()
-        async with aclosing(body):
+        async with aclosing(open_body()) as body:
             while chunk := await body.read():
                 theirs.update(chunk)
         try:

@@ -14,7 +14,7 @@ from typing import Final
 
 from garage_lite.core.limits import KEY_BYTES_MAX, KIB, MIB
 from garage_lite.core.text.coded import coded
-from garage_lite.privileged.folder_reader import LOST, SYSTEM, Handshake
+from garage_lite.privileged.folder_reader import LOST, RENAMED, Handshake
 from garage_lite.services.transfer.engine.interfaces import (
     Content,
     Details,
@@ -37,11 +37,21 @@ _NO_READER: Final = coded(
 _HUNG: Final = coded("import.hung", "The source disk does not respond. Check its cable and power.")
 _LOST: Final = coded("import.unplugged", "The source was unplugged, unmounted or moved.")
 _PROBLEMS: Final = {
-    "!link": coded("import.link", "It is a symbolic link, which an import does not follow."),
     "!special": coded("import.special", "It is a device, a pipe or a socket."),
     "!mount": coded("import.mount", "It is on another file system. Import it separately."),
     "!node": coded("import.node", "It has the keys, the data or a backup of a node."),
     "!encoding": coded("import.encoding", "Its name is not valid UTF-8. Rename it."),
+    "!cloud": coded(
+        "import.cloud",
+        "Only Windows can read this file or whole folder of OneDrive or a similar service. On"
+        " Windows, copy it to an ordinary folder, and import again.",
+    ),
+    "!reparse": coded(
+        "import.reparse", "Windows compressed it or stored it in a special way. Copy it on Windows."
+    ),
+    "!date": coded(
+        "import.date", "A 32-bit system can't read its date after 2038. Copy it on a computer."
+    ),
     "!long": coded("import.long", "Its path is too long. Rename it or move it."),
 }
 
@@ -89,8 +99,6 @@ class FolderSource:
         """`prefix` is put before each path to make its key."""
         self._handshake, self._prefix = Handshake.of(secret), prefix
         self._idle: list[_Connection] = []
-        self.system_folders: set[str] = set()
-        """Those that the listings have left out."""
 
     def close(self) -> None:
         while self._idle:
@@ -142,10 +150,7 @@ class FolderSource:
         async with self._connected() as connection:
             await connection.send("list")
             while history := await self._row(connection):
-                if history[0].etag == SYSTEM:
-                    self.system_folders.add(history[0].key)
-                else:
-                    yield history
+                yield history
 
     async def lookup(self, key: str) -> History:
         """A file that has vanished is a failure, because a damaged disk can look the same."""
@@ -183,5 +188,5 @@ class FolderSource:
 
 def _require_same(entry: Entry, now: History) -> None:
     require_readable(now[0])
-    if now[0] != entry:
+    if now[0] != entry._replace(etag=entry.etag.rstrip(RENAMED)):
         raise ObjectChanged(coded("import.file_changed", "The file changed while it was read."))

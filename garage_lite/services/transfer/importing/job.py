@@ -39,7 +39,8 @@ from garage_lite.services.transfer.engine.interfaces import (
 )
 from garage_lite.services.transfer.engine.run import RunOptions, copy_bucket, count_source
 from garage_lite.services.transfer.importing.context import ImportContext
-from garage_lite.services.transfer.importing.destination import SAME_CONTENT, LocalDestination
+from garage_lite.services.transfer.importing.destination import LocalDestination
+from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import endpoint_of, garage_takeover
 from garage_lite.services.transfer.importing.record import (
@@ -62,6 +63,7 @@ log = logging.getLogger(__name__)
 
 _PASSES_MAX: Final = 2
 """The second pass copies the keys that failed during a short outage."""
+_NOTES_OF_EVERY_PASS: Final = ("import.same_content", "import.links", "import.system")
 _VERSIONED: Final = re.compile(rb"<Status>\s*(Enabled|Suspended)")
 _LISTING_BACKOFF: Final = Backoff(attempts=7)
 _OBJECT_BACKOFF: Final = Backoff(attempts=2)
@@ -94,6 +96,7 @@ class ImportSteps(ABC):
         self._report = record.report
         self._is_resumed = is_resumed
         self._backoff = _RESUMED_BACKOFF if is_resumed else _OUTAGE_BACKOFF
+        self._journal = Journal(context, record)
         self.outage = SourceOutage(record.report)
 
     @abstractmethod
@@ -155,6 +158,8 @@ class ImportSteps(ABC):
         try:
             return access.catalog.resolve(name).id
         except errors.NoSuchBucket:
+            if self._record.options.check:
+                raise
             return await access.buckets.create(global_alias=name, imported=True, with_bin=with_bin)
 
     def _target(self, origin: str) -> WriteTarget:
@@ -172,13 +177,13 @@ class ImportSteps(ABC):
     async def _copy_in_passes(
         self, source: TransferSource, destination: LocalDestination, name: str, options: RunOptions
     ) -> None:
-        report = self._report
+        report, options = self._report, replace(options, on_outcome=self._journal.add_outcome)
         for _ in range(_PASSES_MAX):
-            # Every pass finds these objects again.
+            await self._journal.start_pass(name)
             report.notes = [
                 n
                 for n in report.notes
-                if n.bucket != name or code_of(received(n.message)) != SAME_CONTENT.code
+                if n.bucket != name or code_of(received(n.message)) not in _NOTES_OF_EVERY_PASS
             ]
             if not await copy_bucket(source, destination, report, name, options):
                 return
@@ -326,7 +331,7 @@ class ImportJob(ImportSteps):
         target = self._target(f"{self._clients.objects.endpoint.host}/{name}")
         await abort_leftovers(context.uploads, bucket_id, target.initiator)
         catalog = context.access.catalog
-        destination = LocalDestination(target, catalog, bucket_id, options, self._report)
+        destination = LocalDestination(target, catalog, bucket_id, options, self._journal)
         source = self._source(name, options.versions)
         await self._copy_in_passes(source, destination, name, RunOptions())
 

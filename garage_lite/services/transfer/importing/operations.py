@@ -84,7 +84,10 @@ async def start_folder_import(
             raise InvalidArgument(coded("import.no_disk", "That disk is unplugged or in use."))
         name, access = names[id], FolderAccess(id, volume=id)
     options = ImportOptions(
-        overwrite=bool(request.get("overwrite")), recheck=bool(request.get("recheck"))
+        overwrite=bool(request.get("overwrite")),
+        recheck=bool(request.get("recheck")),
+        keep_both=bool(request.get("keepBoth")),
+        check=bool(request.get("check")),
     )
     service = await context.services.require(IMPORTS).get()
     record = await service.start_folder(name, access, trim(request["bucket"]), options)
@@ -119,7 +122,10 @@ async def list_imports(context: AdminContext, request: None) -> list[ImportSumma
 @reads(ops.GetImport, refresh=False)
 async def get_import(context: AdminContext, request: GetImportParameters) -> ImportReport:
     service = await context.services.require(IMPORTS).get()
-    return _import_json(service, service.find(request["id"]))
+    report = _import_json(service, service.find(request["id"]))
+    if (offset := request.get("listOffset")) is not None:
+        report["listText"], report["listNext"] = await service.read_list(request["id"], offset)
+    return report
 
 
 @changes(ops.CancelImport, password=False, refresh=False)
@@ -154,6 +160,7 @@ def _summary_json(service: Imports, record: ImportRecord) -> ImportSummary:
         "overwrite": record.options.overwrite,
         "ignoreEtags": record.options.ignore_etags,
         "recheck": record.options.recheck,
+        "check": record.options.check,
         "state": record.state.value,
         "complete": record.is_complete,
         "retryable": record.is_retryable,
@@ -182,6 +189,14 @@ def _import_json(service: Imports, record: ImportRecord) -> ImportReport:
             for bucket in record.buckets
         ],
         "keys": _notes_json(record.key_notes),
+        "listText": "",
+        "listNext": None,
+        "advice": _advice(record),
+        "causes": [
+            {"bucket": cause.bucket, "key": key, "message": cause.message, "count": count}
+            for cause in sorted(record.causes, key=lambda each: each.is_change)
+            for key, count in cause.places.items()
+        ],
         "failures": [
             {"bucket": each.bucket, "key": each.key, "message": each.message}
             for each in report.failures
@@ -191,6 +206,22 @@ def _import_json(service: Imports, record: ImportRecord) -> ImportReport:
             for each in report.notes
         ],
     }
+
+
+def _advice(record: ImportRecord) -> str | None:
+    if record.ended_ms is None or record.url.startswith(("http://", "https://")):
+        return None
+    if not record.is_complete or record.buckets[0].notes:
+        return coded(
+            "import.keep_source", "Don't erase the source: it may have files that you need."
+        )
+    if not record.options.check:
+        return coded("import.check_first", "Before you erase the source, run this with --check.")
+    return coded(
+        "import.erasable",
+        "Every file of this folder or partition is here with the same content, apart from any that"
+        " the notes name. You can erase it once you have a backup.",
+    )
 
 
 def _notes_json(notes: Iterable[tuple[str, str]]) -> list[ImportSettingNote]:

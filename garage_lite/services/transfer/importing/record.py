@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
+from itertools import pairwise
+from posixpath import commonprefix
 from typing import Final
 
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import JobState
-from garage_lite.services.transfer.engine.report import Report
+from garage_lite.services.transfer.engine.report import Report, report_text
 from garage_lite.services.transfer.takeover.notes import Kind
 
 BUCKETS_MAX: Final = 1000
 SETTINGS_CHARS_MAX: Final = 256 * 1024
 """The notes about the settings of all buckets."""
-_FORMAT: Final = 1
+CAUSES_MAX: Final = 40
+PLACES_MAX: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +31,8 @@ class ImportOptions:
     """Copy an object even if its content does not match its ETag."""
     recheck: bool = False
     """Compare the tags and locks of unchanged objects, which listings do not show."""
+    keep_both: bool = False
+    check: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +86,33 @@ class BucketRecord:
     """The kind and the message of each note about the bucket's settings."""
 
 
+@dataclass(slots=True)
+class Cause:
+    bucket: str
+    message: str
+    is_change: bool
+    places: dict[str, int] = field(default_factory=dict, compare=False)
+    """Counts by key while there are few, and then by folder. "FOLDER/..." includes subfolders."""
+
+    def add(self, key: str) -> None:
+        places = Counter(self.places)
+        trees = (each for each in places if each == _folder(each) + "...")
+        if places.total() == PLACES_MAX:
+            places = Counter(map(_folder, places.elements()))
+        if places.total() >= PLACES_MAX:
+            key = next((each for each in trees if key.startswith(_folder(each))), _folder(key))
+        places[key] += 1
+        if len(places) > PLACES_MAX:
+            shared = (_folder(commonprefix(pair)) for pair in pairwise(sorted(places)))
+            top = max(shared, key=lambda folder: folder.count("/"))
+            places[f"{top}..."] = sum(places.pop(one) for one in [*places] if one.startswith(top))
+        self.places = dict(places.most_common())
+
+
+def _folder(key: str) -> str:
+    return key[: key.rfind("/") + 1]
+
+
 @stored("state report format")
 @dataclass(slots=True)
 class ImportRecord:
@@ -97,11 +131,22 @@ class ImportRecord:
     report: Report = field(default_factory=Report)
     key_notes: list[tuple[str, str]] = field(default_factory=list)
     """Like `BucketRecord.notes`, about Garage's access keys."""
-    format: int = _FORMAT
+    format: int = 1
+    """2 with `check` or `keep_both`, so that no older release resumes it as a plain import."""
+    causes: list[Cause] = field(default_factory=list)
+    list_bytes: dict[str, int] = field(default_factory=dict)
+    confirmation: Confirmation | None = None
+    """None if an older release began the import, until it resumes."""
 
     def __post_init__(self) -> None:
-        if self.format != _FORMAT:
+        if self.format not in (1, 2 if self.options.check or self.options.keep_both else 1):
             raise ValueError("it has a newer format")
+
+    def count_cause(self, bucket: str, key: str, why: str, *, is_change: bool = False) -> None:
+        if (cause := Cause(bucket, report_text(why), is_change)) not in self.causes:
+            self.causes = [*self.causes, cause][:CAUSES_MAX]
+        if cause in self.causes:
+            self.causes[self.causes.index(cause)].add(report_text(key))
 
     def set_notes(self, bucket: BucketRecord, notes: list[tuple[str, str]]) -> None:
         """Replace a bucket's notes. If the report is full, keep only whether it is public."""

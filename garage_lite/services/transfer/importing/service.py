@@ -14,6 +14,7 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.disk.monitored_files import run_on_disk
 from garage_lite.core.errors import (
     InvalidArgument,
     NodeStopping,
@@ -21,6 +22,7 @@ from garage_lite.core.errors import (
     NotAllowedHere,
     StorageFailed,
 )
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
@@ -32,6 +34,7 @@ from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportC
 from garage_lite.services.transfer.importing.folder_job import FolderImport, release
 from garage_lite.services.transfer.importing.folder_source import FolderSource
 from garage_lite.services.transfer.importing.job import ImportJob
+from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
@@ -115,6 +118,11 @@ class Imports:
                 return record
         raise InvalidArgument("This node has no import with that id.")
 
+    async def read_list(self, import_id: str, offset: int) -> tuple[str, int | None]:
+        context, journal = self._context, Journal(self._context, self.find(import_id))
+        with _file_errors():
+            return await run_on_disk(context.files, context.directory, journal.read, offset)
+
     def outage(self) -> tuple[float, str] | None:
         """See `SourceOutage.current`."""
         return None if self._outage is None else self._outage.current()
@@ -154,10 +162,14 @@ class Imports:
         bucket, *folders = [each for each in destination.split("/") if each] or [""]
         if {".", ".."} & {*folders}:
             raise InvalidArgument(coded("import.dots", "A folder's name can't be one or two dots."))
+        if options.overwrite and (options.check or options.keep_both):
+            raise InvalidArgument("--overwrite can't be combined with --check or --keep-both.")
         access = replace(access, prefix="".join(f"{each}/" for each in folders))
         try:
             self._context.access.catalog.resolve(bucket)
         except NoSuchBucket:
+            if options.check:
+                raise
             check_bucket_name(bucket)
         if not access.volume:
             try:
@@ -168,6 +180,7 @@ class Imports:
         storage = self._context.storage
         id, now_ms = storage.entropy.token(8).hex(), storage.clock.now_ms()
         record = ImportRecord(id, name, "", options, False, [BucketRecord(bucket)], now_ms)
+        record.format = 2 if options.check or options.keep_both else 1
         running = await asyncio.shield(self._begin(record, access))
         if self._folder is not None and self._folder.secret != access.secret:
             await release(self._context, access)  # The same import already has a reader.
@@ -186,6 +199,8 @@ class Imports:
                     f"This node is already importing from {running.url}. Wait for that import to"
                     " end, or cancel it."
                 )
+            stamp = await self._context.storage.tables.timestamps.next_durable()
+            record.confirmation = Confirmation(created_ms=record.started_ms, created_clock=stamp)
             self._store.make_room(RECORDS_MAX - 1)
             await self._store.clean()
             with _file_errors():
@@ -194,6 +209,7 @@ class Imports:
                     await self._folders.save(CREDENTIALS, FolderCredentials(record.id, access))
                 else:
                     await self._credentials.save(CREDENTIALS, Credentials(record.id, access))
+            await Journal(self._context, record).remove_others({*self._store.records})
             log.info(
                 "Importing %s from %s", format_count(len(record.buckets), "bucket"), record.url
             )
@@ -204,6 +220,10 @@ class Imports:
         self, record: ImportRecord, access: SourceAccess | FolderAccess, *, is_resumed: bool
     ) -> None:
         estimate, clock = Estimate(), self._context.storage.clock
+        confirmed = record.confirmation = record.confirmation or Confirmation(
+            created_ms=record.started_ms, created_clock=record.started_ms * 1000
+        )
+        confirmed.was_interrupted, confirmed.launched_us = is_resumed, clock.monotonic_us()
         self._folder = access if isinstance(access, FolderAccess) else None
         work = (
             FolderImport(self._context, record, access, is_resumed=is_resumed)
@@ -217,12 +237,16 @@ class Imports:
             """A wait may take weeks, and changes nothing that a restart needs."""
             await self._store.save(record.id, record, work.outage.current() and "waiting")
 
+        def sample() -> None:
+            confirmed.note_time(clock)
+            estimate.update(record.report, clock.monotonic_ms())
+
         job = Job(
             f"Import {record.id}",
             work.run,
             self._finish,
             progress=lambda: record.report.sum().progress_text(),
-            sample=lambda: estimate.update(record.report, clock.monotonic_ms()),
+            sample=sample,
             save=save,
             delays_restart=True,
             expected=(TransferError,),

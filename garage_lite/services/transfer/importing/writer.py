@@ -329,7 +329,12 @@ class VersionWriter:
         details = await self._transfer.retry(lambda: self._source.details(self._entry, headers))
         details = storable(details, bucket, self._transfer)
         attributes = with_initial_lock(tags.initial_attributes(details.tags), details.lock)
-        return attributes.set(IMPORTED, self._target.source_id, 0)
+        return await self._marked(attributes)
+
+    async def _marked(self, attributes: LwwMap[Any]) -> LwwMap[Any]:
+        """The version has the source's date, so a `Confirmation` reads this timestamp."""
+        stamp = await self._target.storage.tables.timestamps.next_durable()
+        return attributes.set(IMPORTED, self._target.source_id, stamp)
 
     async def _write_marker(self, bucket: Bucket, guard: WriteCondition) -> ObjectVersion:
         storage = self._target.storage
@@ -337,7 +342,7 @@ class VersionWriter:
             placeholder_timestamp(VersionId(storage.entropy.token(VERSION_ID_BYTES))),
             VersionKind.DELETE_MARKER,
             self._origin.mtime_ms,
-            attributes=tags.initial_attributes(()).set(IMPORTED, self._target.source_id, 0),
+            attributes=await self._marked(tags.initial_attributes(())),
         )
         return await commit_version(storage, bucket, self._key, marker, condition=guard)
 

@@ -139,6 +139,8 @@ class ImportSummary(TypedDict):
     """Copy objects whose content does not match their ETag"""
     recheck: bool
     """Compare the tags and locks of unchanged objects"""
+    check: NotRequired[bool]
+    """Whether it only compares. A file that is missing or differs counts as failed"""
     state: Annotated[str, Schema(enum=["running", "finished", "failed", "canceled"])]
     """`finished` means that every key was examined; see also `complete`"""
     complete: bool
@@ -172,6 +174,14 @@ class ImportReport(ImportSummary):
     """Up to 100 failures and conflicts"""
     notes: list[ImportNote]
     """Up to 100 notes about objects"""
+    causes: NotRequired[list[ImportNote]]
+    """Failures and changes, counted by message and by key, `FOLDER/` or tree (`FOLDER/...`)"""
+    advice: NotRequired[str | None]
+    """Whether the folder or the disk can be erased"""
+    listText: NotRequired[str]
+    """With `listOffset`: lines of the full list, each with a path, a tab and a message"""
+    listNext: NotRequired[Count | None]
+    """The next `listOffset`, or null at the end"""
 
 
 class GetImportParameters(TypedDict):
@@ -179,6 +189,8 @@ class GetImportParameters(TypedDict):
 
     id: str
     """Import ID"""
+    listOffset: NotRequired[Count]
+    """Also return a part of the full list, which starts at 0"""
 
 
 class CancelImportRequest(TypedDict):
@@ -232,3 +244,7 @@ class StartFolderImportRequest(TypedDict):
     """Replace objects that were not imported from this source"""
     recheck: NotRequired[bool | None]
     """Compare the content of files whose size and date are unchanged"""
+    keepBoth: NotRequired[bool | None]
+    """Give a number to a file whose name a different file has here"""
+    check: NotRequired[bool | None]
+    """Only compare the content of all files, and change nothing"""

@@ -110,10 +110,11 @@ async def test_what_is_not_copied_is_named(site, tmp_path, monkeypatch):
     monkeypatch.setattr(optional, "send_file", failing)
     record = await site.run()
     assert {key: text.code.removeprefix("import.") for key, text in failures(record).items()} == {
-        **{"caf\\xe9": "encoding", long[:1024]: "long", "link": "link", "pipe": "special"},
+        long[:1024]: "long",
         **{"meta/": "node", "usb/": "node", "garage.toml": "node", "bad sector": "unreadable"},
     }
-    assert record.report.sum().copied == 1 and not record.is_complete
+    assert [(n.message.code, n.count) for n in record.report.notes] == [("import.links", 2)]
+    assert record.report.sum().copied == 2 and not record.is_complete
     assert (await site.read("bad sector")).status == 404
 
 

@@ -216,6 +216,23 @@ async def test_everything_is_kept_despite_faults_and_a_second_run_copies_only_ch
     move.assert_equal()
 
 
+async def test_overwrite_keeps_what_happened_after_its_start_and_before_a_kill(move):
+    await move.run()
+    for key in ("deleted", "slow-edited", "slow-old"):
+        move.put(key)
+        move.here.put_object(**move.bucket, Key=key, Body=b"old")
+    move.proxy.inject(stall, method="GET", target="/slow", times=ALWAYS)
+    job = await move.until(await move.start(overwrite=True), lambda job: job["counts"]["copied"])
+    move.here.delete_object(**move.bucket, Key="deleted")
+    move.here.put_object(**move.bucket, Key="slow-edited", Body=b"later")
+    await asyncio.to_thread(move.node.kill)
+    move.proxy.heal()
+    await asyncio.to_thread(move.node.start)
+    assert {each["key"] for each in (await move.until(job))["causes"]} == {"deleted", "slow-edited"}
+    found = {k: move.here.get_object(**move.bucket, Key=k)["Body"].read() for k in move.keys_here()}
+    assert found == {"slow-edited": b"later", "slow-old": b"content"}
+
+
 async def test_damaged_and_denied_objects_are_reported_and_a_later_run_copies_them(move):
     for key in ("damaged", "denied", "fine", "unfound"):
         move.put(key, noise(10_000))
