@@ -114,6 +114,12 @@ def _identity(found: os.stat_result) -> tuple[int, int]:
     return found.st_dev, found.st_ino
 
 
+def _mount_of(descriptor: int) -> set[str]:
+    with suppress(OSError), open(f"/proc/self/fdinfo/{descriptor}", encoding="ascii") as lines:
+        return {line for line in lines if line.startswith("mnt_id:")}
+    return set()
+
+
 class FolderReader:
     def __init__(self, path: str, private: Iterable[str] = ()) -> None:
         """`private` has further paths of the node, which are left out. Raises OSError."""
@@ -124,7 +130,8 @@ class FolderReader:
         self._clients: set[socket.socket] = set()
         with ExitStack() as stack:
             # exFAT keeps a folder's inode number only while the folder is open.
-            self._root = os.fstat(stack.enter_context(_opened(self._path, None)))
+            top = stack.enter_context(_opened(self._path, None))
+            self._root, self._mount = os.fstat(top), _mount_of(top)
             self._device_size = self._read_device_size()
             self._listening = stack.enter_context(socket.socket(socket.AF_UNIX))
             self._listening.bind(self._handshake.address)
@@ -201,9 +208,13 @@ class FolderReader:
                 raise OSError(errno.ENOENT, os.strerror(errno.ENOENT))
             for name in folders:
                 at = stack.enter_context(_opened(_on_disk(name, at), at))
-                if os.fstat(at).st_dev != self._root.st_dev:
-                    raise OSError(errno.EXDEV, "mount")
+                self._require_same_mount(at)
             yield stack.enter_context(_opened(_on_disk(last, at), at, 0)) if last else at
+
+    def _require_same_mount(self, folder: int) -> None:
+        """A subvolume of Btrfs has a device number of its own, but is no mount."""
+        if os.fstat(folder).st_dev != self._root.st_dev and not self._mount & _mount_of(folder):
+            raise OSError(errno.EXDEV, "mount")
 
     def _row(self, key: str, found: os.stat_result) -> Row:
         if _identity(found) in self._private or key.rpartition("/")[2] in _NODE_FILES:
@@ -222,8 +233,7 @@ class FolderReader:
         try:
             with _opened(name, parent) as folder, os.scandir(folder) as entries:
                 found, is_empty = os.fstat(folder), True
-                if found.st_dev != self._root.st_dev:
-                    raise OSError(errno.EXDEV, "mount")
+                self._require_same_mount(folder)
                 if _identity(found) in self._private or belongs_to_node(".", folder):
                     raise OSError(errno.EPERM, "node")
                 for entry in entries:

@@ -72,6 +72,8 @@ async def plugged_in(site, kind, *, ejected=True):
         stack.callback(system, "losetup", "-d", box.device)
         stack.callback(system, "blockdev", "--setrw", box.device)
         system(*box.mount, top)
+        if kind == "btrfs":
+            system("btrfs", "subvolume", "create", top / "Été")
         write_files(top, FILES)
         (top / "empty").mkdir()
         os.utime(top / "Été/0.jpg", (1, 1_234_567_890))
