@@ -73,6 +73,12 @@ def _proves(given: dict[str, str], key: AccessKey, request: web.BaseRequest) -> 
     return _is_equal(given.get("response", ""), expected)
 
 
+def repeats_upload(request: web.BaseRequest) -> bool:
+    """Return whether this is the first answer to the challenge of a PUT that had a body."""
+    given = _credentials(request.headers.get("Authorization", ""))
+    return given.get("nc") == "00000001" and given.get("nonce", "").endswith(_md5(request.path))
+
+
 def _key_id(catalog: CatalogCache, typed: str) -> str | None:
     """Windows may put a domain before the name, and phones capitalize it."""
     name = typed.rpartition("\\")[2].strip()
@@ -138,7 +144,10 @@ class Logins:
     def _use(self, given: dict[str, str], method: str) -> bool:
         """Return whether a correct Digest response is recent and new, and remember it."""
         nonce, response = given.get("nonce", ""), given["response"]
-        if not _is_equal(nonce, self._nonce(nonce[:16])) or response in self._used:
+        if (
+            not _is_equal(nonce.partition("-")[0], self._nonce(nonce[:16]))
+            or response in self._used
+        ):
             return False
         issued_us = int(nonce[:16], 16)
         age_s = self._console.now_s - issued_us / 1e6
@@ -154,6 +163,7 @@ class Logins:
         self, request: web.BaseRequest, code: str, text: str = _LOG_IN, *, is_stale: bool = False
     ) -> DavError:
         nonce = self._nonce(f"{self._console.clock.monotonic_us():016x}")
+        nonce += f"-{_md5(request.path)}" * (request.method == "PUT" and request.body_exists)
         digest = f'Digest realm="{REALM}", nonce="{nonce}", algorithm=MD5, qop="auth"'
         offers = [f"{digest}, stale=true" if is_stale else digest]
         if request.headers.get("User-Agent", "").startswith("gvfs/"):

@@ -22,7 +22,7 @@ from garage_lite.web.admin.service import has_left
 from garage_lite.web.console.dav import content, locking, moves, properties
 from garage_lite.web.console.dav.errors import DavError, error_response
 from garage_lite.web.console.dav.locks import Locks
-from garage_lite.web.console.dav.login import Logins
+from garage_lite.web.console.dav.login import Logins, repeats_upload
 from garage_lite.web.console.dav.request import REPEAT_SECONDS, DavRequest, SeenBody, is_finder
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
@@ -91,6 +91,11 @@ class Drive:
         http, node, clock = exchange_of(request), self._console.node, self._console.clock
         request[KEY], begun_us = NOBODY, clock.monotonic_us()
         origin = hash((request.get(ADDRESS), request.headers.get("User-Agent"), request.path))
+        now_s = self._console.now_s
+        known = (each.origin for each in self._challenged if not 0 < each.until_s <= now_s)
+        if repeats_upload(request) and origin not in known:
+            # The node has restarted since the challenge, or the client has another address.
+            self._challenged.append(SeenBody(origin, now_s + REPEAT_SECONDS, 1))
         try:
             reply = await self._handle(request, http, origin)
         except Exception as error:
@@ -137,6 +142,8 @@ class Drive:
         await discard_body(connection, request.content, len if seen.size else seen.add)
         if not seen.size and request.content.is_eof():
             seen.until_s = 0  # The file really is empty.
+        elif seen.until_s:  # The body may have taken long.
+            seen.until_s = self._console.now_s + REPEAT_SECONDS
         return _Sent(reply.status, stays_open and request.content.is_eof())
 
     async def _handle(self, request: web.BaseRequest, http: HttpExchange, by: int) -> HttpResponse:

@@ -28,11 +28,14 @@ def basic(name, secret):
     return "Basic " + base64.b64encode(f"{name}:{secret}".encode()).decode()
 
 
-def digest(name, secret, challenge, method, uri):
+def digest(name, secret, challenge, method, uri, number=None):
     def md5(text):
         return hashlib.md5(text.encode()).hexdigest()
 
-    asked, number = dict(re.findall(r'(\w+)="([^"]*)"', challenge)), f"{next(_NUMBERS):08x}"
+    asked, number = (
+        dict(re.findall(r'(\w+)="([^"]*)"', challenge)),
+        f"{number or next(_NUMBERS):08x}",
+    )
     login, target = md5(f"{name}:{asked['realm']}:{secret}"), md5(f"{method}:{uri}")
     response = md5(f"{login}:{asked['nonce']}:{number}:c0ffee:auth:{target}")
     return (

@@ -28,6 +28,20 @@ def test_the_rest_of_a_stream_is_refused(space, framed, scheme):
     assert space.history("file") == [b"file", b"new save", b""]
 
 
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.tier("slow"))])
+def test_the_nonce_tells_of_a_challenge_that_the_node_does_not_remember(space, restarts):
+    dav, url = space.drive(address="127.0.0.4"), space.dav.url("file")
+    space.store("file")
+    reply = space.dav.send("PUT", url, iter([WHOLE]))
+    if restarts:
+        space.node.stop()
+        space.node.start()
+    for status in [401] * restarts + [400]:
+        login = digest(*dav.login, reply.headers["WWW-Authenticate"], "PUT", url, 1)
+        assert (reply := dav.send("PUT", url, iter([]), Authorization=login)).status == status
+    assert space.history("file") == [b"file"]
+
+
 def test_a_client_that_stops_at_the_challenge_must_start_again(space):
     dav = space.dav
     assert (dav.send("PUT", dav.url("a"), WHOLE).status, dav.status("PUT", "a")) == (401, 400)
