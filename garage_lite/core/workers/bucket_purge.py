@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import (
     CallerError,
     DiskFull,
@@ -22,10 +23,11 @@ from garage_lite.core.errors import (
     ObjectLocked,
 )
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
-from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
+from garage_lite.core.model.objects import RENAMED_BY, ObjectVersion, writer_of
 from garage_lite.core.model.vault import vault_locks
 from garage_lite.core.records import pack
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
@@ -176,10 +178,11 @@ class PurgeJob(BucketJob):
 
     async def _next_renames(self) -> bool:
         def keeps(own: ObjectVersion, there: ObjectVersion) -> bool:
-            """Whether another file has taken the old name since."""
-            moved = there.attributes.entries.get(RENAMED_FROM)
-            arrived_ms = moved.timestamp_us // 1000 if moved else there.mtime_ms
-            return there.has_data and arrived_ms > self.scope.after_ms
+            """Return whether another file has taken the old name since."""
+            since_us = own.attributes.entries.get(RENAMED_BY, Lww(0, None)).timestamp_us
+            renamed = Confirmation(created_ms=since_us // 1000, created_clock=since_us)
+            renamed.launched_us = self.confirmed.launched_us
+            return there.has_data and renamed.is_before(there, self._services.clock)
 
         if self.is_preview:
             return False

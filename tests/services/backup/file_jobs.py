@@ -15,10 +15,10 @@ async def jobs_of(running):
     return await BucketJobs(services, node.workers.runner, files).load()
 
 
-async def start(running, target, address=FRIEND, prefix=""):
+async def start(running, target, address=FRIEND, prefix="", overwrite=False):
     jobs, request = (
         await jobs_of(running),
-        FileRequest(address, None, "photos", prefix, False, False),
+        FileRequest(address, None, "photos", prefix, False, overwrite),
     )
     job = NodeFileRestore(running.service, jobs.services, target, request)
     jobs.start(job)

@@ -23,6 +23,7 @@ from garage_lite.services.backup.repository.backend import BackupFailed, Destina
 from garage_lite.services.backup.service import PendingListings
 from garage_lite.services.export.exporter import Exporter
 from garage_lite.services.export.folder import open_folder
+from tests.objects import Bytes, put
 from tests.services.backup.file_jobs import jobs_of, start
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
@@ -80,12 +81,12 @@ def after_four_objects(monkeypatch, action):
 
 
 @contextlib.asynccontextmanager
-async def interrupted_restore(host, link, monkeypatch):
+async def interrupted_restore(host, link, monkeypatch, **options):
     """Yield a node and its restore, which has done a part and is waiting for the link."""
     after_four_objects(monkeypatch, lambda: setattr(link, "is_down", True))
     async with serving(host, link) as (running, _):
         target = await back_up(running, PHOTOS)
-        job = await start(running, target)
+        job = await start(running, target, **options)
         await until_async(lambda: job.waiting_for)
         assert (job.waiting_for, job.report.examined) == ("The link is down.", 4)
         assert job.amounts[3:5] == (4 * BLOCK_BYTES, 12 * BLOCK_BYTES)
@@ -113,6 +114,32 @@ async def test_a_restore_continues_after_a_restart_with_the_generation_it_began_
         assert (report.examined, report.tallies["restored"].count, report.unchanged) == (12, 12, 0)
         assert await objects_in(running.node, "copy") == PHOTOS
         assert not (await jobs_of(running)).of(None, job.kind)[0].can_continue
+
+
+@pytest.mark.parametrize("is_from_0_4", [False, True])
+@simulated
+async def test_a_restore_keeps_what_was_written_or_deleted_later(monkeypatch, is_from_0_4):
+    host, link = SimHost(), Link()
+    async with interrupted_restore(host, link, monkeypatch, overwrite=True) as (running, job):
+        await asyncio.sleep(1)
+        node = running.node
+        await put(node, await node.catalog.find("copy"), "10", Bytes(b"later work"))
+        await node.buckets.set_versioning(job.bucket, Versioning.ENABLED)
+        await node.objects.delete(await node.catalog.find("copy"), b"11")
+    link.is_down = False
+    async with serving(host, link) as (running, service):
+        jobs = await jobs_of(running)
+        (report,) = jobs.of(None, NodeFileRestore.kind)
+        if is_from_0_4:
+            del report.request["position"]["confirmed"]
+        jobs.start(job := NodeFileRestore.continuing(service, jobs.services, report))
+        await job.job.wait()
+        expected = dict(list(PHOTOS.items())[:10]) | {"10": b"later work"}
+        assert await objects_in(running.node, "copy") == expected
+        assert sorted(report.tallies["kept"].examples) == ["10", "11"]
+        assert [each.code for each in report.warnings] == ["later"]
+        await (await start(running, job.bucket, prefix="1", overwrite=True)).job.wait()
+        assert await objects_in(running.node, "copy") == PHOTOS
 
 
 @pytest.mark.tier("medium")

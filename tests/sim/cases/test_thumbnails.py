@@ -223,9 +223,8 @@ def test_it_stays_with_a_version_that_a_vault_has_locked() -> None:
 @pytest.mark.parametrize("bucket", [BUCKET, VERSIONED])
 def test_emptying_and_deleting_a_bucket_frees_them(bucket) -> None:
     async def remove(node):
-        emptying = Emptying(
-            node.catalog, node.buckets, node.listing, node.objects, node.uploads, bucket
-        )
+        parts = node.catalog, node.buckets, node.listing, node.objects, node.uploads
+        emptying = Emptying(*parts, bucket, node.tables.timestamps.confirmation())
         position = EmptyingPosition(Phase.UPLOADS)
         while position is not None:
             position = await emptying.step(position)

@@ -242,7 +242,7 @@ class _Rename:
                     survey.copies.setdefault(origin, version)
                 if first is not None and plan.is_same_place(first.timestamp, version.timestamp):
                     last_beside_first = version.timestamp
-                if is_live and version.mtime_ms > survey.head.mtime_ms:
+                if is_live and version.has_data and version.mtime_ms > survey.head.mtime_ms:
                     last_newer = min(last_newer, version.timestamp)
                 survey.lowest = min(survey.lowest, version.timestamp)
         if first is not None:

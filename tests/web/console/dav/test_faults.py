@@ -1,6 +1,7 @@
 """A drive whose jobs are slow or stopped, whose listing fails, or whose disk is full or damaged."""
 
 import http.client
+import itertools
 import random
 from contextlib import closing, contextmanager
 
@@ -10,7 +11,7 @@ from tests.durability.small_disk import fill_up, small_disk
 from tests.process import NodeProcess
 from tests.release.nodes import TreeNode
 from tests.waiting import until
-from tests.web.console.dav.client import FINDER, Space, digest
+from tests.web.console.dav.client import FINDER, Space, basic, digest
 from tests.web.console.visitor import new_member
 
 FAULTS = """
@@ -102,6 +103,48 @@ def test_a_repeated_move_never_deletes_what_has_moved(without_bin, event):
     assert repeated(dav, "MOVE", "old", to="new") == 204
     assert space.keys() == ["new/.DS_Store"] * (event == "cancel") + ["new/a", "new/z"]
     assert dav.status("MOVE", "old", to="new") == 404
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_a_move_that_is_repeated_after_other_writes_merges(without_bin, is_answered):
+    space, dav = without_bin, without_bin.dav
+    space.store("old/a", "old/z")
+    if is_answered:
+        dav.ok("MOVE", "old", to="new")
+    else:
+        with hung(space.node), dav.connect() as connection:
+            headers = {"Authorization": basic(*dav.login), "Destination": dav.url("new")}
+            connection.request("MOVE", dav.url("old"), None, headers)
+            until(lambda: space.keys() == ["new/a", "old/z"])
+        until(lambda: space.keys() == ["new/a", "new/z"])
+    for key in ("old/a", "old/b"):
+        space.s3("put_object", Key=key, Body=b"later")
+    assert repeated(dav, "MOVE", "old", to="new") == 412
+    assert dav.ok("GET", "new/a").body == b"old/a" and len(space.keys()) == 4
+    dav.ok("DELETE", "old/a")
+    assert repeated(dav, "MOVE", "old", to="new") == 204
+    assert space.keys() == ["new/a", "new/b", "new/z"]
+
+
+def test_a_repeated_copy_keeps_what_was_added_to_its_result(without_bin):
+    space, dav = without_bin, without_bin.dav
+    space.store("old/a", "old/z")
+    with hung(space.node):
+        assert dav.status("COPY", "old", to="new") == 423
+    until(lambda: "new/z" in set(space.keys()))
+    space.store("new/b")
+    assert repeated(dav, "COPY", "old", to="new") == 204
+    assert dav.names("new") == ["new/a", "new/b", "new/z"]
+
+
+@pytest.mark.parametrize("key", ["in//1", "in/sub//1", "in/../1", "in/"])
+def test_a_folder_that_only_looks_empty_stays(without_bin, key):
+    space, dav = without_bin, without_bin.dav
+    space.store("file", key, "other/file")
+    assert dav.status("DELETE", "in") == 403
+    for method, source in itertools.product(("MOVE", "COPY"), ("file", "other")):
+        assert dav.status(method, source, to="in") == dav.status(method, "file", to="other") == 403
+    assert space.keys() == ["file", key, "other/file"]
 
 
 def test_a_folder_replaces_another_only_if_all_of_it_can_move(without_bin):

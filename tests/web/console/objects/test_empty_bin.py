@@ -9,6 +9,7 @@ from botocore.exceptions import ClientError
 
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.conftest import ConsoleNode
+from tests.release.nodes import TreeNode
 from tests.waiting import until
 from tests.web.console.visitor import PASSWORD, Visitor, boto_for, new_member, with_space
 
@@ -68,6 +69,35 @@ def test_files_and_uploads_stay_and_their_old_versions_unless_asked(node, suspen
         found = [len(versions(ann, bucket, key)) for key in ("kept", "new", "a/gone", "z", "later")]
         assert found == [left, 1, 0, 0, 0]
     assert node.asked(f"GetBucketInfo?id={bucket}")["unfinishedMultipartUploads"] == 1
+
+
+@pytest.mark.parametrize("extent", ["bin", "history", "all"])
+def test_what_is_written_or_deleted_after_the_confirmation_stays(tmp_path, extent):
+    box = TreeNode(tmp_path, copies=1)
+    box.preamble = (
+        "from garage_lite.web.admin.handlers import versioning; versioning.EMPTYING_STEPS_MAX = 1;"
+        "from garage_lite.core.store.versions import emptying; emptying.STEP_VERSIONS = 3"
+    )
+
+    def step(after=None):
+        if extent == "all":
+            return box.asked("EmptyBucket", {"bucketId": bucket, "after": after})
+        return empty(kid, bucket, after=after, history=extent == "history").json
+
+    with box.running():
+        kid, bucket = with_space(box, "kid")
+        store(kid, bucket, "a", "z", deleted=True)
+        store(kid, bucket, *["deleted"] * 5, "edited")
+        parts = [step()]
+        kid.ask("POST", f"/api/objects/{bucket}/delete", {"keys": ["deleted"]})
+        store(kid, bucket, "edited", "new")
+        while parts[-1]["next"]:
+            parts.append(step(parts[-1]["next"]))
+        left = [len(versions(kid, bucket, key)) for key in ("a", "deleted", "edited", "new", "z")]
+        assert left == [0, 6, 2, 1, 0]
+        assert sum(each["kept"] for each in parts) == {"bin": 5, "history": 6, "all": 8}[extent]
+        reasons = {one["reason"] for each in parts for one in each["keptExamples"]}
+        assert reasons == {"The file was written or deleted after you confirmed."}
 
 
 def test_it_needs_the_password_and_wrong_ones_are_limited_and_audited(node):

@@ -1,0 +1,203 @@
+"""Renames on a drive, and the programs that save by renaming."""
+
+import random
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.e2e.client import Client
+from tests.process import NodeProcess
+from tests.web.console.dav.client import OFFICE, Space
+from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
+from tests.web.console.dav.test_files import ENCRYPTED
+from tests.web.console.dav.test_login import link_status, member_key
+
+SIZE = 10_000
+SAVES = [bytes([number]) * SIZE for number in range(3)]
+slow = pytest.mark.tier("slow")
+
+
+def limit(space, size):
+    space.node.asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": size}})
+
+
+def all_keys(space):
+    """Return the names that have a version with content, be it current or in the bin."""
+    return sorted({each["Key"] for each in space.s3("list_object_versions")["Versions"]})
+
+
+def save(dav, name, backup, content, upload="A1B2C3D4"):
+    dav.ok("PUT", upload, b"")
+    dav.ok("PUT", upload, content)
+    dav.ok("MOVE", name, to=backup)
+    dav.ok("MOVE", upload, to=name)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("a.jpg", "in/a.jpg"), ("a.kdbx", "b.kdbx"), ("README", "NOTES"), ("a.txt", "a.org")],
+)
+def test_a_rename_in_a_full_space_takes_the_history_along(space, old, new):
+    space.dav.ok("MKCOL", "in")
+    for content in SAVES:
+        space.dav.ok("PUT", old, content)
+    limit(space, 3 * SIZE)
+    assert space.dav.status("MOVE", old, to=new) == 201
+    assert (space.history(old), space.history(new)) == ([], SAVES)
+    space.dav.ok("DELETE", new)
+    assert space.history(new) == SAVES
+
+
+@pytest.mark.parametrize("name", ["a.docx", "Makefile"])
+@pytest.mark.parametrize("habit", [office, vim, davfs2])
+def test_a_save_needs_room_only_for_its_upload(space, habit, name):
+    dav = space.drive(AGENTS[habit])
+    dav.ok("PUT", name, SAVES[0])
+    for number in (1, 2):
+        limit(space, (number + 1) * SIZE + 10)
+        replay(dav, habit, name, SAVES[number])
+    assert space.history(name) == SAVES and all_keys(space) == [name]
+
+
+@pytest.mark.parametrize("ending", ["deleted", "replaced", "deleted late"])
+@pytest.mark.parametrize("backup", ["a.bak", "a.dwg1", "x7.$$$", "a.dwg.sb-0123abcd-AbC123"])
+def test_a_backup_of_any_name_returns_to_its_document(space, backup, ending):
+    space.dav.ok("PUT", "a.dwg", SAVES[0])
+    for content in SAVES[1:]:
+        if ending == "deleted late" and content == SAVES[2]:
+            space.dav.ok("DELETE", backup)
+        save(space.dav, "a.dwg", backup, content)
+        if ending == "deleted":
+            space.dav.ok("DELETE", backup)
+    if ending != "deleted":
+        is_recognized = backup != "x7.$$$" or ending == "replaced"
+        assert space.history(backup) == (SAVES[1:2] if is_recognized else SAVES[:2])
+        space.dav.ok("DELETE", backup)
+    assert space.history("a.dwg") == SAVES and all_keys(space) == ["a.dwg"]
+
+
+def test_a_refused_save_can_be_rolled_back(space):
+    for content in SAVES[:2]:
+        space.dav.ok("PUT", "a", content)
+    limit(space, 2 * SIZE)
+    space.dav.ok("MOVE", "a", to="a~")
+    assert space.keys() == ["a~"] and space.dav.status("PUT", "a", SAVES[2]) == 507
+    space.dav.ok("MOVE", "a~", to="a")
+    assert space.history("a") == SAVES[:2] and all_keys(space) == space.keys() == ["a"]
+
+
+@pytest.mark.parametrize("name", ["a.tmp", "~$a.doc", ".a.swp"])
+def test_a_temporary_name_is_no_way_to_destroy_a_file(space, name):
+    space.dav.ok("PUT", "secret", b"only copy")
+    space.dav.ok("MOVE", "secret", to=name)
+    space.dav.ok("PUT", name, b"")
+    space.dav.ok("DELETE", name)
+    assert b"only copy" in space.history(name)
+
+
+def test_a_temporary_file_with_content_of_its_own_goes_to_the_bin(space):
+    for name in ("a.tmp", "~$a.doc"):
+        space.dav.ok("PUT", name, SAVES[0])
+        space.dav.ok("DELETE", name)
+        assert space.history(name) == SAVES[:1]
+
+
+def test_a_link_follows_a_rename(space):
+    space.store("a.jpg")
+    link = Client(space.node).ask(
+        "POST", f"/api/objects/{space.id}/links", {"seconds": 900}, key="a.jpg"
+    )
+    space.dav.ok("MOVE", "a.jpg", to="b.jpg")
+    assert link_status(space.node, link) == 200 and space.keys() == ["b.jpg"]
+
+
+@slow
+def test_a_member_who_may_not_delete_versions_saves_likewise(space):
+    dav = space.drive(OFFICE, member_key(space, "edi")[1])
+    grant = {"bucketId": space.id, "folder": "shared/", "access": "write", "permanentDelete": False}
+    space.node.asked("AllowBucketAccount", {"name": "edi", **grant})
+    space.dav.ok("MKCOL", "shared")
+    space.dav.ok("PUT", "shared/a.doc", SAVES[0])
+    dav.top += "shared/"
+    limit(space, 3 * SIZE + 10)
+    for content in SAVES[1:]:
+        replay(dav, office, "a.doc", content)
+    assert space.history("shared/a.doc") == SAVES and all_keys(space) == ["shared/", "shared/a.doc"]
+
+
+@slow
+def test_suspended_versioning_keeps_the_earlier_history(space):
+    for content in SAVES[:2]:
+        space.dav.ok("PUT", "a", content)
+    space.s3("put_bucket_versioning", VersioningConfiguration={"Status": "Suspended"})
+    for content in (b"replaced", SAVES[2]):
+        replay(space.dav, vim, "a", content)
+    assert space.history("a") == SAVES and all_keys(space) == ["a"]
+
+
+@slow
+def test_a_locked_old_version_stays_behind(node):
+    with closing(Space(node, ObjectLockEnabledForBucket=True)) as space:
+        space.store("a")
+        space.s3("put_object_legal_hold", Key="a", LegalHold={"Status": "ON"})
+        space.dav.ok("PUT", "a", b"new")
+        space.dav.ok("MOVE", "a", to="b")
+        assert (space.keys(), space.history("a"), space.history("b")) == (["b"], [b"a"], [b"new"])
+
+
+@slow
+def test_going_back_in_time_finds_each_save(space):
+    times = []
+    space.dav.ok("PUT", "a.doc", b"first")
+    for content in SAVES:
+        replay(space.drive(OFFICE), office, "a.doc", content)
+        time.sleep(1.1)
+        times.append(datetime.now(UTC).isoformat(timespec="seconds"))
+    for moment, content in zip(times, SAVES, strict=True):
+        space.node.cli("bucket", "restore", space.name, "--to", moment, "--yes")
+        assert space.dav.ok("GET", "a.doc").body == content and space.keys() == ["a.doc"]
+
+
+@slow
+@pytest.mark.parametrize("new", ["a.pdf.locked", "x.locked", "b.pdf"])
+@pytest.mark.parametrize("writes_first", [False, True])
+def test_a_purge_undoes_renames(space, new, writes_first):
+    for content in SAVES:
+        space.dav.ok("PUT", "a.pdf", content)
+    dav = space.drive(key=(key := space.new_key("read", "write")))
+    if writes_first:
+        dav.ok("PUT", "a.pdf", b"garbage")
+    dav.ok("MOVE", "a.pdf", to=new)
+    dav.ok("PUT", new, b"garbage")
+    words = "--key", key["accessKeyId"], "--after", "2020-01-01", "--yes"
+    space.node.cli("bucket", "purge-writes", space.name, *words)
+    assert space.keys() == ["a.pdf"] and space.history("a.pdf") == SAVES
+
+
+@slow
+def test_encrypted_content_is_not_written_again(space):
+    def stored():
+        files = (space.node.directory / "data").rglob("*")
+        return sum(each.stat().st_blocks * 512 for each in files)
+
+    space.s3("put_bucket_encryption", ServerSideEncryptionConfiguration=ENCRYPTED)
+    space.dav.ok("PUT", "a.mov", content := random.randbytes(40 << 20))
+    before = stored()
+    space.dav.ok("MOVE", "a.mov", to="b.mov")
+    replay(space.dav, vim, "b.mov", b"cut")
+    assert stored() - before < 1 << 20 and space.history("b.mov") == [content, b"cut"]
+
+
+@slow
+def test_the_storage_limit_refuses_a_save_at_its_upload(tmp_path):
+    with NodeProcess(tmp_path).running(stop=False) as node, closing(Space(node)) as space:
+        node.cli("node", "limit", "100MB")
+        space.dav.ok("PUT", "a.doc", b"first")
+        for size in (8 << 20, 1 << 20, 100_000, 10_000, 2000):
+            while (status := space.dav.status("PUT", "new.tmp", random.randbytes(size))) == 201:
+                space.dav.ok("MOVE", "a.doc", to="old.tmp")
+                space.dav.ok("MOVE", "new.tmp", to="a.doc")
+                space.dav.ok("DELETE", "old.tmp")
+            assert status == 507 and all_keys(space) == ["a.doc"]
