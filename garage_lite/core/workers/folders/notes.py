@@ -51,8 +51,10 @@ class Notes:
     def _related(self, old: bytes, new: bytes) -> Iterator[str]:
         """Yield the notes of this move and of those that include it, in both directions."""
         source, target = self._request.source, self._request.target
-        yield from (note_of(source, old, new, link) for link in ("", target.hex()))
-        yield from (note_of(target, new, old, link) for link in ("", source.hex()))
+        yield note_of(source, old, new, target.hex())
+        yield note_of(target, new, old, source.hex())
+        if source == target:  # The notes of a stopped rename name no second bucket.
+            yield from (note_of(source, old, new), note_of(source, new, old))
         if old and old.removeprefix(parent_of(old)) == new.removeprefix(parent_of(new)):
             yield from self._related(parent_of(old), parent_of(new))
 
