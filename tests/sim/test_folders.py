@@ -11,10 +11,12 @@ from unittest.mock import patch
 import pytest
 
 from tests.seeds import SEED_OFFSET, seeds
+from tests.sim.folders.busy import simulate_busy
 from tests.sim.folders.indexes import Indexes
 from tests.sim.folders.model import ADMIN, EDIT, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
 from tests.sim.folders.mutants import (
     ANY_WRITER_REMOVES,
+    BUSY_MUTANTS,
     DISPUTES_DROPPED,
     MUTANTS,
     REMOVED_BEFORE_COPY,
@@ -43,6 +45,36 @@ def test_one_node(seed: int) -> None:
 @pytest.mark.parametrize("seed", cases(seeds(25, 30)))
 def test_three_nodes(seed: int) -> None:
     simulate(seed, 3, STEPS)
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize(("seed", "nodes", "steps"), [(0, 1, 20), (2, 1, 20), (1, 3, 6)])
+def test_a_short_busy_sequence(seed: int, nodes: int, steps: int) -> None:
+    simulate_busy(SEED_OFFSET + seed, nodes, steps)
+
+
+@pytest.mark.parametrize("seed", cases(seeds(3, 27)))
+def test_no_content_disappears_on_one_node(seed: int) -> None:
+    simulate_busy(seed, 1, STEPS)
+
+
+@pytest.mark.parametrize("seed", cases(seeds(27, 33)))
+def test_no_content_disappears_on_three_nodes(seed: int) -> None:
+    simulate_busy(seed, 3, STEPS)
+
+
+def test_a_stopped_rename_does_not_make_a_move_from_another_bucket_merge() -> None:
+    simulate_busy(244, 1, STEPS)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("name", BUSY_MUTANTS)
+def test_a_busy_sequence_finds_a_deliberate_fault(name: str) -> None:
+    fault, message = BUSY_MUTANTS[name]
+    with fault, pytest.raises(AssertionError) as found:
+        for seed in range(27):
+            simulate_busy(seed, 1, STEPS)
+    assert re.search(message, str(found.value))
 
 
 def at_each_point(script: Callable[[Story, int], Awaitable[None]], points: int) -> None:

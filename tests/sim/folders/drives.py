@@ -1,7 +1,7 @@
 """A story on a real node in which drives act too, through WebDAV. Their rules differ in this:
 
-- A file moves by a copy and a deletion, so its history and its links keep the old name.
 - A folder moves by a job that nobody can answer. It replaces its destination instead of merging.
+  Repeated moves, which do merge, are left to busy.py.
 - A new name needs an existing folder, and a folder that loses its last entry gets a marker.
 """
 
@@ -18,7 +18,6 @@ from tests.sim.folders.model import (
     EDIT,
     FAMILY,
     FOLDER_MARKER,
-    MOVED,
     NONE,
     PLAIN,
     PUBLIC,
@@ -59,8 +58,8 @@ class DriveStory(Story):
         super().__init__(driver, seed)
         self.survey.has_markers = True
         self._clients: dict[Drive, Dav] = {}
-        self._stopped: set[tuple[Place, Place | None]] = set()
-        """The console's jobs that may have stopped halfway. A drive would continue such a move."""
+        self._earlier: set[tuple[Place, Place | None]] = set()
+        """The places of earlier jobs, which a drive's request might repeat."""
 
     def weights(self) -> dict[Any, int]:
         own = {self.drive_writes: 12, self.drive_deletes: 10, self.drive_transfers: 30}
@@ -83,8 +82,7 @@ class DriveStory(Story):
         await super().fill()
 
     async def carry_out(self, job: Job, event: str | None, point: int) -> None:
-        if event in ("cancel", "revoke"):
-            self._stopped.add((job.source, job.target))
+        self._earlier.add((job.source, job.target))
         await super().carry_out(job, event, point)
 
     # --- what the model shows to a drive
@@ -146,7 +144,8 @@ class DriveStory(Story):
         bucket = source.bucket if self._chance(0.7) else self._bucket()
         places = source, self._target(bucket, source.is_folder)
         kind = self.random.choice(("move", "move", "copy"))
-        for drive in () if {places, places[::-1]} & self._stopped else self._drives(*places):
+        for drive in () if {places, places[::-1]} & self._earlier else self._drives(*places):
+            self._earlier.add(places)
             await self.transfer(drive, kind, *places, replace=self._chance(0.7))
 
     # --- requests, each of which returns its status
@@ -209,10 +208,7 @@ class DriveStory(Story):
             return status
         if source.is_folder:
             await self._expect_deletion(drive, target)
-            self.model = self._after(job, "")
-        else:
-            model.apply({target: model.written(target, model.current(source))})
-            model.apply({source: model.deleted(source, MOVED)} if is_move else {})
+        self.model = self._after(job, "")
         if is_move:
             self._expect_parent(drive, source)
         return status

@@ -78,6 +78,10 @@ class Job(NamedTuple):
         return self.kind == "move" and self.target.bucket == self.source.bucket
 
     @property
+    def places(self) -> tuple[Place, ...]:
+        return (self.source, self.target) if self.target else (self.source,)
+
+    @property
     def rows(self) -> list[str]:
         """The deletions of a restore, as the console names them."""
         if self.row:

@@ -6,13 +6,17 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from garage_lite.core.model.accounts import Account
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.objects import thumbnail_of
-from garage_lite.core.store.files import indexed, transfer
+from garage_lite.core.store.files import indexed, saving, transfer
 from garage_lite.core.store.files.following import Fate, Plan
 from garage_lite.core.store.files.history import History
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.table import file_index
+from garage_lite.core.workers.folders import notes, tasks
+from garage_lite.core.workers.folders.run import Run
+from garage_lite.web.console.dav import moves
 from tests.objects import Bytes
 
 _move, _pack = transfer.Transfers.move, Plan.pack
@@ -50,6 +54,15 @@ def _always_descending(order: Any, *arguments: Any) -> list[bytes]:
     return _ranks_of(order._replace(descending=True), *arguments)
 
 
+async def _copy_and_delete(source: Any, target: Any, replace: bool, _: Any) -> None:
+    await source.files.copy(source.key, target.files, target.path, replace=replace)
+    await source.files.delete([source.key])
+
+
+def _never(*_: Any) -> bool:
+    return False
+
+
 DISPUTES_DROPPED: Final = patch.object(indexed, "_current", _nothing)
 REMOVED_BEFORE_COPY: Final = patch.object(transfer.Transfers, "move", _remove_first)
 ANY_WRITER_REMOVES: Final = patch.object(History, "remove_version", _remove_any)
@@ -83,3 +96,21 @@ MUTANTS: Final = {
         "reaches",
     ),
 }
+BUSY_MUTANTS: Final = {
+    "a rename is a copy": (patch.object(saving, "move", _copy_and_delete), "a rename|a save"),
+    "a backup goes to the bin": (patch.object(saving, "return_backup", _nothing), "a save"),
+    "the note is ignored": (patch.object(notes.Notes, "may_repeat", False), "not merge|a rename"),
+    "the answer clears the note": (patch.object(notes, "ANSWERED_US", 0), "not merge|a rename"),
+    "a job writes no note": (patch.object(Run, "_needs_note", False), "not merge"),
+    "a client that left counts as answered": (
+        patch.object(moves, "has_left", _never),
+        "not merge|a rename",
+    ),
+    "the note never lapses": (
+        patch.object(notes.Notes, "_has_lapsed", _never),
+        "not replace|a rename",
+    ),
+    "a job replaces later files": (patch.object(tasks.Transfer, "_keeps", _never), "beyond"),
+    "the bin has no cut-off": (patch.object(Confirmation, "is_recent", _never), "the bin"),
+}
+"""The faults that the story of busy.py must find."""

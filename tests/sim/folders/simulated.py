@@ -69,11 +69,17 @@ def simulate(seed: int, nodes: int, steps: int) -> None:
     scripted(lambda story: story.run(steps), seed, nodes)
 
 
-def scripted(script: Callable[[Story], Awaitable[None]], seed: int = 0, nodes: int = 1) -> None:
+def scripted(
+    script: Callable[[Story], Awaitable[None]],
+    seed: int = 0,
+    nodes: int = 1,
+    story_type: type[Story] = Story,
+    driver_type: type[Simulated] | None = None,
+) -> None:
     async def main() -> None:
         cluster = Cluster(asyncio.get_running_loop(), seed, nodes, nodes)
         await cluster.start()
-        story = Story(driver := Simulated(cluster, builds), seed)
+        story = story_type(driver := (driver_type or Simulated)(cluster, builds), seed)
         driver.tell = story.tell
         await driver.set_up()
         await script(story)
@@ -90,7 +96,7 @@ def scripted(script: Callable[[Story], Awaitable[None]], seed: int = 0, nodes: i
         run(main(), seed)
 
 
-def _store(node: Node, **replaced: Any) -> Any:
+def store_of(node: Node, **replaced: Any) -> Any:
     parts = ("catalog", "objects", "uploads", "copies", "listing")
     own = {name: getattr(node, name) for name in parts}
     return SimpleNamespace(clock=node.storage.clock, **own | replaced)
@@ -104,7 +110,7 @@ def _links(node: Node) -> ShareLinks:
     return ShareLinks(SharedSettings(node.tables, node.catalog), node.catalog, node.key.node)
 
 
-def _on_node(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+def on_node(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
     """Run a method as a request to the current node. Return True for None, and False if the
     request is refused."""
 
@@ -212,7 +218,7 @@ class Simulated:
         if (boot := (self.machine.number, self.machine.boots)) not in self._jobs:
             parts = _accounts(node), _links(node), node.features, node.storage.clock, node.key.node
             sharing = Sharing(node.catalog, node.listing, *parts)
-            services = tasks.FolderServices(_store(node), node.storage, sharing)
+            services = tasks.FolderServices(store_of(node), node.storage, sharing)
             active, ended = (
                 JobFiles(node.monitored_files, f"{node.config.metadata_dir}/{name}")
                 for name in ("folder-jobs", "folder-reports")
@@ -224,51 +230,49 @@ class Simulated:
     # --- simple steps
 
     def _at(self, node: Node, who: str, place: Place) -> tuple[Files, bytes]:
-        return self.files(_store(node), who, place.bucket), place.name.encode()
+        return self.files(store_of(node), who, place.bucket), place.name.encode()
 
-    @_on_node
-    async def set_quota(self, node: Node, size: int) -> None:
-        await node.buckets.configure(
-            node.catalog.resolve(model.FAMILY).id, {"quotas": [size, None]}
-        )
+    @on_node
+    async def set_quota(self, node: Node, size: int, bucket: str = model.FAMILY) -> None:
+        await node.buckets.configure(node.catalog.resolve(bucket).id, {"quotas": [size, None]})
 
-    @_on_node
+    @on_node
     async def upload(self, node: Node, who: str, place: Place, data: bytes) -> None:
         files, key = self._at(node, who, place)
         await files.write(key, Bytes(data), ())
 
-    @_on_node
+    @on_node
     async def set_thumbnail(self, node: Node, place: Place, image: bytes) -> None:
         files, key = self._at(node, ADMIN, place)
         await files.set_thumbnail(key, (await files.stat(key)).version.id.hex(), image, 4, 3)
 
-    @_on_node
+    @on_node
     async def delete(self, node: Node, who: str, place: Place) -> None:
         files, key = self._at(node, who, place)
         await files.delete([key])
 
-    @_on_node
+    @on_node
     async def restore_version(self, node: Node, who: str, place: Place, id_: str) -> None:
         files, key = self._at(node, who, place)
         await files.restore(key, id_)
 
-    @_on_node
+    @on_node
     async def remove_version(self, node: Node, who: str, place: Place, id_: str) -> None:
         files, key = self._at(node, who, place)
         await files.remove_version(key, id_, None)
 
-    @_on_node
+    @on_node
     async def grant(self, node: Node, member: str, typed: Place, level: int) -> None:
         (files, _), accounts = self._at(node, ADMIN, typed), _accounts(node)
         folder = await files.folder_names().granted(typed.name)
         await accounts.allow(accounts.find(member), files.bucket.id, folder, LEVELS[level])
 
-    @_on_node
+    @on_node
     async def revoke(self, node: Node, member: str, folder: Place) -> None:
         bucket, accounts = node.catalog.resolve(folder.bucket), _accounts(node)
         await accounts.deny(accounts.find(member), bucket.id, folder.name, Level.READ)
 
-    @_on_node
+    @on_node
     async def link(self, node: Node, who: str, name: str, place: Place) -> None:
         (files, key), now_ms = self._at(node, who, place), node.storage.clock.now_ms()
         kind, etag = LinkKind.FOLDER, ""
@@ -280,7 +284,7 @@ class Simulated:
         link = link._replace(account=self.principals[who].id)
         await _links(node).add(link, now_ms, may_extend=True)
 
-    @_on_node
+    @on_node
     async def revoke_link(self, node: Node, name: str) -> None:
         now_ms = node.storage.clock.now_ms()
         for link in valid_links(node.catalog, now_ms):
@@ -293,7 +297,7 @@ class Simulated:
         """Return the cause that a deletion's markers get, or None if the job is refused."""
         return await self._start(job) or None
 
-    @_on_node
+    @on_node
     async def _start(self, node: Node, job: Job) -> str | bool:
         jobs, source, target = await self._runner(node), job.source, job.target or job.source
         item = Item(source.name.encode(), target.name.encode() if job.target else b"")
@@ -361,7 +365,7 @@ class Simulated:
         async def inside(node: Node) -> Any:
             await node.catalog.ensure_fresh()
             objects, listing = _Remembered(node.objects, "head"), _Remembered(node.listing)
-            store = _store(node, objects=objects, listing=listing)
+            store = store_of(node, objects=objects, listing=listing)
             return await work(lambda who: _Reader(partial(self.files, store, who)))
 
         return await self.random.choice(self.cluster.up()).run(inside)

@@ -71,7 +71,7 @@ def cause_of(row: str) -> str:
     return f"job-{first_ms}" if cause == "job" else cause
 
 
-def _content(data: bytes) -> int:
+def content_of(data: bytes) -> int:
     content = int(data.partition(b" ")[0])
     assert data == content_bytes(content), f"content {content} is damaged"
     return content
@@ -107,7 +107,7 @@ class Survey:
                 ids[id_] = None
                 data = None if is_marker else await admin.read(place, id_)
                 if is_marker or data is not None:  # A running job may have taken it.
-                    found[place] = (*found.get(place, ()), "" if is_marker else _content(data))
+                    found[place] = (*found.get(place, ()), "" if is_marker else content_of(data))
         for folder in self.folders:
             if self.has_markers and folder.name and (versions := await admin.versions(folder)):
                 found[folder] = tuple("" if is_gone else FOLDER_MARKER for _, is_gone in versions)
@@ -123,7 +123,7 @@ class Survey:
             for version in (None, *ids) if place.bucket in buckets else ():
                 if (data := await reader.read(place, version)) is not None:
                     ways = ("read",) if version else ("read", "current")
-                    facts |= {(way, place, _content(data)) for way in ways}
+                    facts |= {(way, place, content_of(data)) for way in ways}
         for place, id_, version in self.thumbnails:
             if place.bucket in buckets and (image := await reader.thumbnail(place, id_, version)):
                 content = int(image.rpartition(b" ")[2])
