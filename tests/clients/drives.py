@@ -38,10 +38,10 @@ class Drive:
     `url` is the address that the console shows, and `inside` leads from there to a writable folder.
     """
 
-    def __init__(self, node, home, *, is_limited=False):
+    def __init__(self, node, home, *, is_limited=False, quota=10**8):
         self.node, self.home, name = node, home, f"member{next(_NUMBERS)}"
         self.environment = {"PATH": CLIENT_PATH, "HOME": str(home), "LC_ALL": "C.UTF-8"}
-        member, _ = with_space(node, name)
+        member, _ = with_space(node, name, quota)
         self.bucket, self.prefix, self.inside, place = f"{name}-private", "", f"{name}-private/", ""
         if is_limited:
             self.bucket, self.prefix, self.inside = f"{name}-family", SUBFOLDER, ""
@@ -57,8 +57,8 @@ class Drive:
         self._s3 = boto_for(node, self.key)
         self.close = self._s3.close
 
-    def run(self, *words, typed=""):
-        """Run a program on the member's computer, which must succeed, and return its output."""
+    def run(self, *words, typed="", may_fail=False):
+        """Run a program on the member's computer, and return its output."""
         done = subprocess.run(
             words,
             env=self.environment,
@@ -70,7 +70,7 @@ class Drive:
             start_new_session=True,  # Otherwise a program may ask the terminal for the password.
         )
         output = done.stdout.decode(errors="replace")
-        assert done.returncode == 0, f"{words}: {output}\n{self.node.log_tail()}"
+        assert may_fail or done.returncode == 0, f"{words}: {output}\n{self.node.log_tail()}"
         return output
 
     @contextmanager
@@ -108,6 +108,16 @@ class Drive:
             self._read(key, VersionId=v["VersionId"]) for v in versions[::-1] if v["Key"] == key
         ]
 
+    def usage(self):
+        return self.node.asked(f"GetBucketInfo?globalAlias={self.bucket}")["bytes"]
+
+    def bin(self):
+        """Return the names of the files that have only old versions."""
+        listed = self._s3.list_object_versions(Bucket=self.bucket, Prefix=self.prefix)
+        versions = [each for each in listed.get("Versions", []) if not each["Key"].endswith("/")]
+        keys = {each["Key"] for each in versions} - {e["Key"] for e in versions if e["IsLatest"]}
+        return {key.removeprefix(self.prefix) for key in keys}
+
     def store(self, name, data, **metadata):
         self._s3.put_object(
             Bucket=self.bucket, Key=self.prefix + name, Body=data, Metadata=metadata
@@ -135,8 +145,11 @@ class Rclone:
     def rename(self, old, new):
         self._run("rclone", "moveto", self._top + old, self._top + new)
 
-    def delete(self, name):
-        self._run("rclone", "purge", self._top + name)
+    def put(self, local, name):
+        self._run("rclone", "copyto", local, self._top + name)
+
+    def delete(self, name, is_folder=True):
+        self._run("rclone", "purge" if is_folder else "deletefile", self._top + name)
 
 
 @contextmanager
@@ -180,8 +193,11 @@ class Cadaver:
     def rename(self, old, new):
         self._ask("move", old, new)
 
-    def delete(self, name):
-        self._ask("rmcol", name)
+    def put(self, local, name):
+        self._ask("put", local, name)
+
+    def delete(self, name, is_folder=True):
+        self._ask("rmcol" if is_folder else "delete", name)
 
 
 @contextmanager
@@ -223,7 +239,13 @@ class Gio:
                 self._run("gio", "copy", self.url(f"{name}/{child}"), local / child)
 
     def rename(self, old, new):
-        self._run("gio", "rename", self.url(old), new)
+        if "/" in new:
+            self._run("gio", "move", "--no-copy-fallback", self.url(old), self.url(new))
+        else:
+            self._run("gio", "rename", self.url(old), new)
+
+    def put(self, local, name):
+        self._run("gio", "copy", local, self.url(name))
 
     def delete(self, name, is_folder=True):
         for child, has_children in self._children(name) if is_folder else ():
@@ -266,8 +288,11 @@ class Mounted:
     def rename(self, old, new):
         (self.path / old).rename(self.path / new)
 
-    def delete(self, name):
-        self._run("rm", "-r", self.path / name)
+    def put(self, local, name):
+        self._run("cp", local, self.path / name)
+
+    def delete(self, name, is_folder=True):
+        self._run("rm", "-r" if is_folder else "--", self.path / name)
 
 
 @contextmanager

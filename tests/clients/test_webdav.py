@@ -6,7 +6,7 @@ import re
 import subprocess
 import uuid
 import zipfile
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from itertools import groupby
 from pathlib import Path
 
@@ -23,15 +23,20 @@ pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 LITMUS_TESTS = {"basic": 16, "copymove": 13, "props": 30, "locks": 41, "http": 4}
 SIGNS = "#%?&+,;'"
 DATE = 1_500_000_000
+QUOTA = 3_000_000
 SAVES = ("one", "two", "six")
 OFFICE_FILES = "/usr/lib/python3/dist-packages/uno.py", "/etc/libreoffice/registry/gnome.xcd"
 SCRIPT = Path(__file__).parent / "scripts" / "libreoffice_edit.py"
 
 
+in_small_space = pytest.mark.parametrize("drive", ["small"], indirect=True)
+
+
 @pytest.fixture(params=["account", "subfolder"])
 def drive(request, node, tmp_path):
     (home := tmp_path / "home").mkdir()
-    with closing(Drive(node, home, is_limited=request.param == "subfolder")) as made:
+    options = {"account": {}, "subfolder": {"is_limited": True}, "small": {"quota": QUOTA}}
+    with closing(Drive(node, home, **options[request.param])) as made:
         yield made
     assert "Traceback" not in node.log.read_text()
 
@@ -78,10 +83,10 @@ def test_a_folder_is_copied_renamed_and_deleted(drive, connect, folder, tmp_path
     assert drive.stored() == {}
     assert drive.history(f"{renamed}/small.txt")[-1] == wanted["small.txt"]
 
-    # Only rclone sends dates, and cadaver and gio do not apply those that they get.
+    # Only rclone sends dates, and cadaver does not apply those that it gets.
     files = {name for name, data in wanted.items() if data is not None}
     dated = {name for name in files if (back / name).stat().st_mtime == DATE}
-    assert dated == {rclone: files, cadaver: set(), gio: set()}.get(connect, {"dated"})
+    assert dated == {rclone: files, cadaver: set()}.get(connect, {"dated"})
 
 
 def test_rclone_copies_only_what_has_changed(drive, folder):
@@ -125,7 +130,7 @@ def check_saves(drive, mount, name, editor):
         """A client may also store the file while it is empty, or store one content repeatedly."""
         return [text for text, _ in groupby(map(text_of, filter(None, drive.history(name))))]
 
-    wanted = ["start"]
+    wanted, names = ["start"], drive.stored().keys()
     with mount(drive) as client, editor(drive, client, name) as save:
         for word in SAVES:
             save(word)
@@ -134,7 +139,8 @@ def check_saves(drive, mount, name, editor):
             until(lambda: wanted[-1] in history(), 60, pause=0.3, log=drive.node.log_tail)
     assert history() == wanted
     stored = drive.stored()
-    assert list(stored) == [name] and text_of(stored[name]) == wanted[-1]
+    assert stored.keys() == names and text_of(stored[name]) == wanted[-1]
+    assert drive.bin() == set()
 
 
 @contextmanager
@@ -204,3 +210,110 @@ def test_davfs2_queues_more_files_than_a_node_has_locks(drive):
             (client.path / name).parent.mkdir(exist_ok=True)
             (client.path / name).write_bytes(data)
     assert drive.stored().items() >= wanted.items()
+
+
+def leave_room(drive, size):
+    drive.store("ballast", bytes(QUOTA - drive.usage() - size))
+
+
+@in_small_space
+@pytest.mark.parametrize("connect", [rclone, cadaver, gio, gvfs_fuse, davfs2])
+def test_files_are_sorted_in_a_nearly_full_space(drive, connect):
+    photos = {f"{n}.jpg": [content(200_000, n), content(200_000, 10 + n)] for n in range(3)}
+    for name, versions in photos.items():
+        for data in versions:
+            drive.store(name, data)
+    drive.store("Sorted/", b"")
+    leave_room(drive, 1000)
+    with connect(drive) as client:
+        for name in photos:
+            client.rename(name, f"Beach {name}")
+            client.rename(f"Beach {name}", f"Sorted/{name}")
+        client.rename("Sorted", "2024")
+    assert {name: drive.history(f"2024/{name}") for name in photos} == photos
+    assert drive.stored().keys() == {"ballast", "2024", *(f"2024/{name}" for name in photos)}
+    assert (drive.usage(), drive.bin()) == (QUOTA - 1000, set())
+
+
+@in_small_space
+@pytest.mark.parametrize("mount", [gvfs_fuse, davfs2])
+def test_vim_needs_room_only_for_its_saves(drive, mount):
+    """Half a document's room is left for the swap file."""
+    require_programs("vim")
+    drive.store("notes.txt", data := b"start\n" + (b" " * 99 + b"\n") * 4000)
+    leave_room(drive, len(SAVES) * len(data) + len(data) // 2)
+    check_saves(drive, mount, "notes.txt", vim)
+
+
+@in_small_space
+@pytest.mark.parametrize("connect", [rclone, cadaver, gio, gvfs_fuse, davfs2_without_delay])
+def test_the_renames_of_a_save_need_no_room(drive, connect, tmp_path):
+    old, new = content(200_000, 1), content(200_000, 2)
+    drive.store("plan.kra", old)
+    leave_room(drive, len(new) + 1000)
+    (local := tmp_path / "local").write_bytes(new)
+    with connect(drive) as client:
+        client.put(local, "new.tmp")
+        until(lambda: new in drive.history("new.tmp"), pause=0.3, log=drive.node.log_tail)
+        client.rename("plan.kra", "old.tmp")
+        client.rename("new.tmp", "plan.kra")
+        client.delete("old.tmp", is_folder=False)
+    assert drive.history("plan.kra") == [old, new]
+    assert (drive.usage(), drive.bin()) == (QUOTA - 1000, set())
+
+
+@in_small_space
+def test_libreoffice_needs_room_only_for_its_saves(drive, letter):
+    """davfs2 needs more, because it uploads the unchanged document whenever that is closed."""
+    leave_room(drive, (len(SAVES) + 1) * drive.usage())
+    check_saves(drive, gio, letter, libreoffice)
+
+
+class NotCurrent(Exception):
+    """The document's content must be restored from its history or from the bin."""
+
+
+def by_upload(drive, client, local):
+    with suppress(AssertionError):
+        client.put(local, "notes.txt")
+
+
+def by_rename(drive, client, local):
+    script = 'cp "$0" "$1/new.tmp" && sleep 1 && mv "$1/new.tmp" "$1/notes.txt"'
+    drive.run("sh", "-c", script, local, client.path, may_fail=True)
+
+
+def by_vim(drive, client, local):
+    require_programs("vim")
+    commands = "+set backupskip=", "+normal Gomore", "+silent! w", "+q!"
+    drive.run("vim", "--not-a-term", *commands, client.path / "notes.txt", may_fail=True)
+
+
+def known_fault(connect, save, reason):
+    return pytest.param(connect, save, marks=pytest.mark.xfail(raises=NotCurrent, reason=reason))
+
+
+@in_small_space
+@pytest.mark.parametrize(
+    ("connect", "save"),
+    [
+        *((each, by_upload) for each in (cadaver, gio, gvfs_fuse, davfs2_without_delay)),
+        (gvfs_fuse, by_rename),
+        known_fault(rclone, by_upload, "rclone deletes a file whose upload was refused."),
+        known_fault(davfs2_without_delay, by_rename, "The LOCK's empty file becomes the document."),
+        known_fault(davfs2_without_delay, by_vim, "Vim sees no error, and deletes its backup."),
+        known_fault(gvfs_fuse, by_vim, "Vim sees no error, and deletes its backup."),
+    ],
+)
+def test_a_save_without_room_loses_nothing(drive, connect, save, tmp_path):
+    drive.store("notes.txt", data := b"start\n" * 60_000)
+    leave_room(drive, len(data) // 2)
+    (local := tmp_path / "local").write_bytes(data + b"more\n")
+    with connect(drive) as client:
+        save(drive, client, local)
+        refusal = rf"PUT /dav/{drive.bucket}/\S+ 507"
+        until(lambda: re.search(refusal, drive.node.log.read_text()), log=drive.node.log_tail)
+    assert [*filter(None, drive.history("notes.txt"))] == [data]
+    assert drive.bin() <= {"notes.txt"}
+    if drive.stored().get("notes.txt") != data:
+        raise NotCurrent
