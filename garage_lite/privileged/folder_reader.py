@@ -47,7 +47,7 @@ _NOT_WESTERN: Final = re.compile(rb"[\x81-\x83\x86-\x89\x8d\x8f\x90\x9d]|[\x80-\
 _PROOF_SECONDS: Final = 5.0
 _FLAGS: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY
 _SYSTEM_FOLDERS: Final = (
-    *("lost+found", "System Volume Information", "$RECYCLE.BIN"),
+    *("System Volume Information", "$RECYCLE.BIN"),
     *(".Spotlight-V100", ".fseventsd", ".Trashes"),
 )
 _NODE_FOLDERS: Final = (
@@ -264,6 +264,8 @@ class FolderReader:
         if readable is None or len(key.encode()) > KEY_BYTES_MAX:
             return [(key, 0, "!long" if readable else "!encoding")]
         rows = self._walk(key, name, folder) if key.endswith("/") else [self._row(key, found)]
+        if key == "lost+found/":  # It is usually empty, and only root can read it.
+            return ((text, 0, SYSTEM) if row[0] == key else row for row in rows)
         if readable == text:
             return rows
         return ((*row[:2], row[2] + ("" if row[2][0] == "!" else RENAMED)) for row in rows)

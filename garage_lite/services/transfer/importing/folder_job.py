@@ -46,7 +46,6 @@ from garage_lite.services.transfer.engine.interfaces import (
 from garage_lite.services.transfer.engine.run import RunOptions, count_source
 from garage_lite.services.transfer.importing.context import ImportContext
 from garage_lite.services.transfer.importing.destination import (
-    CONFLICT,
     SAME_CONTENT,
     LocalDestination,
 )
@@ -77,6 +76,11 @@ _SYSTEM: Final = coded("import.system", "This folder belongs to the system, and 
 _SKIPPED: Final = {"!link": _LINKS, "!special": _LINKS, SYSTEM: _SYSTEM}
 _NUMBERED_ID: Final = "numbered"
 """Stands for the source of a numbered copy, so that no source's file of that name replaces it."""
+_TAKEN: Final = coded(
+    "import.taken",
+    "A different file has this name here, and was kept. Import again with --keep-both, or replace"
+    " it with --overwrite.",
+)
 _CLASH: Final = coded(
     "import.clash", "A file and a folder would have the same name here. Rename one of them."
 )
@@ -214,7 +218,7 @@ class FileDestination(LocalDestination):
         if current is None:
             await self._locally(partial(self._check_new_name, key.encode(), transfer))
         elif not (is_ours or options.overwrite):
-            raise ObjectConflict(CONFLICT)
+            raise ObjectConflict(_TAKEN)
         if not options.overwrite:
             await self._check_null_version(key)
 

@@ -148,3 +148,8 @@ async def test_a_resumed_import_keeps_later_changes(site, monkeypatch, is_older_
     assert causes(record := await site.ended())["later"] == {"deleted": 1, "slow-edited": 1}
     assert await contents(site) == {"slow-edited": b"later", "slow-old": b"source"}
     assert await full_list(site, record) == sorted([*names, "deleted", "garage.toml"])
+
+
+async def test_recovered_files_are_imported(site):
+    write_files(site.folder, files := {"lost+found/12/wedding.jpg": b"photo"})
+    assert (await site.run()).is_complete and await contents(site) == files
