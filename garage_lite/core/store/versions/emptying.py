@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
+from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
 from garage_lite.core.errors import CallerError, NoSuchUpload, PreconditionFailed
@@ -117,29 +118,33 @@ class Emptying:
         page = await page_after(self._listing, self._bucket.id, at.marker, limit=STEP_VERSIONS)
         if at.phase is Phase.OLD:
             old = [entry for entry in page.entries if not entry.is_latest]
-            await self._remove(await self._covered(old, page, extent), extent)
+            await self._remove(await self._covered(old, page, extent, at.phase), extent)
             return at._replace(marker=page.next) if page.next else EmptyingPosition(Phase.CURRENT)
         current, following = plan_current(page)
         current = [one for one in current if one.is_marker or extent == "all"]
-        await self._remove(await self._covered(current, page, extent), extent)
+        await self._remove(await self._covered(current, page, extent, at.phase), extent)
         return None if following is None else at._replace(marker=following)
 
     async def _covered(
-        self, entries: Sequence[VersionEntry], page: VersionPage, extent: Extent
+        self, entries: Sequence[VersionEntry], page: VersionPage, extent: Extent, phase: Phase
     ) -> list[VersionEntry]:
-        """Return the entries that the confirmation covers, and report those that it does not."""
-        heads = {each.key: each for each in page.entries if each.is_latest}
-        if entries and (key := entries[0].key) not in heads:  # Its newest is on an earlier page.
-            top = await page_after(self._listing, self._bucket.id, START, key, 1)
-            heads = {each.key: each for each in top.entries} | heads
-        found, clock = [], self._objects.storage.clock
-        for entry in entries:
-            head = heads.get(entry.key)
+        """Return the entries that the confirmation covers, and report those that it does not.
+
+        The last phase reports the deleted files themselves, because it meets more of them.
+        """
+        known, clock, found = page.entries, self._objects.storage.clock, []
+        if known and not known[0].is_latest:  # Its key began on an earlier page.
+            top = await page_after(self._listing, self._bucket.id, START, known[0].key, 2)
+            known = top.entries + known
+        heads = {each.key: each for each in known if each.is_latest}
+        files = {b.key: b for a, b in pairwise(known) if a.is_marker and a is heads.get(b.key)}
+        for entry in [*entries, *(files.values() if phase is Phase.CURRENT else ())]:
+            head, is_file = heads.get(entry.key), files.get(entry.key) == entry
             if head is None or (extent == "bin" and not head.is_marker):
                 continue
             if not any(self._confirmed.is_recent(each, clock) for each in (head, entry)):
-                found.append(entry)
-            elif not entry.is_marker:
+                found += [entry] if phase is Phase.OLD or not is_file else []
+            elif not (entry.is_marker or (is_file and phase is Phase.OLD)):
                 self.report.add(entry, CallerError(LATER))
         return found
 

@@ -98,6 +98,13 @@ def test_what_is_written_or_deleted_after_the_confirmation_stays(tmp_path, exten
         assert sum(each["kept"] for each in parts) == {"bin": 5, "history": 6, "all": 8}[extent]
         reasons = {one["reason"] for each in parts for one in each["keptExamples"]}
         assert reasons == {"The file was written or deleted after you confirmed."}
+        parts = [step()]
+        while not parts[-1]["next"].startswith("current"):
+            parts.append(step(parts[-1]["next"]))
+        kid.ask("POST", f"/api/objects/{bucket}/delete", {"keys": ["new"]})
+        while parts[-1]["next"]:
+            parts.append(step(parts[-1]["next"]))
+        assert [one["key"] for each in parts for one in each["keptExamples"]] == ["new"]
 
 
 def test_it_needs_the_password_and_wrong_ones_are_limited_and_audited(node):
