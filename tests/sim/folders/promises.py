@@ -12,6 +12,10 @@ MERGE_SECONDS: Final = 12 * 3600
 Files = dict[Place, History]
 
 
+def _last_name(place: Place) -> str:
+    return place[1].rstrip("/").rpartition("/")[2]
+
+
 def essence(history: History) -> History:
     """Keep the contents, and which of them is current. Drop the order and the delete markers."""
     if not contents(history):
@@ -105,4 +109,13 @@ class Repeats:
         is_recent = same in self._ended_s and now_s < self._ended_s[same] + MERGE_SECONDS
         if is_recent or related & self._unanswered:
             return (False,)
-        return (False, True) if related & self._doubtful else (True,)
+        # Folders may have been renamed since, so a name in common is a doubt.
+        names = _last_name(job.source), _last_name(job.target)
+        is_alike = any(
+            source == job.source
+            or target == job.target
+            or names == (*map(_last_name, (source, target)),)
+            for kind, source, target in self._unanswered | self._doubtful
+            if kind == job.kind
+        )
+        return (False, True) if is_alike or related & self._doubtful else (True,)

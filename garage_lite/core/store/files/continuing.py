@@ -91,13 +91,14 @@ class StoppedRenames:
     ) -> None:
         """Nothing is written unless a note changes. Without `must`, a failure is only logged.
 
-        The notes of one rename have the same timestamp, and are dropped together.
+        The notes of one rename have the same timestamp, and are dropped together. Adding a note
+        with the timestamp 0 drops that one alone.
         """
         ended = {self.notes[note] for note in dropped if note in self.notes}
 
         def changed(old: Any) -> Any:
             kept = [each for each in old or () if each[1] not in ended and each[0] not in added]
-            notes: list[Any] = [*kept, *map(list, added.items())]
+            notes: list[Any] = [*kept, *(list(each) for each in added.items() if each[1])]
             return sorted(notes, key=lambda each: each[1] > 0)[-NOTES_MAX:] or None
 
         try:

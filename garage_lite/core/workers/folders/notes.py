@@ -21,6 +21,10 @@ _ITEMS_MAX: Final = 16
 """A job on more folders notes their parents instead."""
 
 
+def _last_name(path: bytes) -> bytes:
+    return path.removeprefix(parent_of(path))
+
+
 class Notes:
     def __init__(self, services: FolderServices, request: Request) -> None:
         self._store, self._tables, self._request = services.store, services.storage.tables, request
@@ -29,6 +33,12 @@ class Notes:
             items = {Item(*map(parent_of, item)) for item in items}
         link = request.target.hex() + "copy" * (request.kind is Kind.COPY)
         self._own = sorted(note_of(request.source, *item, link) for item in items)
+        self._partial = [
+            note_of(request.source, *names, f"part{link}")
+            for old, new in sorted(items)
+            for names in ((old, b"*"), (b"*", new), (_last_name(old), _last_name(new)))
+        ]
+        """They find an unfinished move after the folders on one or both sides were renamed."""
 
     def stored(self, *, is_preview: bool = True) -> StoppedRenames:
         settings, bucket = SharedSettings(self._tables, self._store.catalog), self._request.source
@@ -45,8 +55,8 @@ class Notes:
         if self._own[0] in notes and not self._has_lapsed(notes[self._own[0]]):
             return True
         unfinished = {note for note, stamp in notes.items() if stamp > 0 and item.is_folder}
-        may_be_dropped = len(unfinished) >= NOTES_MAX - _ITEMS_MAX
-        return may_be_dropped or not unfinished.isdisjoint(self._related(*item))
+        may_be_dropped = len(unfinished) >= NOTES_MAX - 4 * _ITEMS_MAX
+        return may_be_dropped or not unfinished.isdisjoint([*self._partial, *self._related(*item)])
 
     def _related(self, old: bytes, new: bytes) -> Iterator[str]:
         """Yield the notes of this move and of those that include it, in both directions."""
@@ -55,7 +65,7 @@ class Notes:
         yield note_of(target, new, old, source.hex())
         if source == target:  # The notes of a stopped rename name no second bucket.
             yield from (note_of(source, old, new), note_of(source, new, old))
-        if old and old.removeprefix(parent_of(old)) == new.removeprefix(parent_of(new)):
+        if old and _last_name(old) == _last_name(new):
             yield from self._related(parent_of(old), parent_of(new))
 
     def _has_lapsed(self, stamp: int) -> bool:
@@ -66,7 +76,7 @@ class Notes:
         async with self._store.catalog.setting_lock(__name__):
             stored, stamp = self.stored(), self._tables.next_timestamp()
             dropped = [note for note, each in stored.notes.items() if self._has_lapsed(each)]
-            added = dict.fromkeys(self._own, -stamp if is_answered else stamp)
-            if is_answered and self._request.kind is Kind.COPY:
-                dropped, added = dropped + self._own, {}
+            added = dict.fromkeys([*self._partial, *self._own], 0 if is_answered else stamp)
+            if is_answered and self._request.kind is Kind.MOVE:
+                added |= dict.fromkeys(self._own, -stamp)
             await stored.change(dropped, added, must=must)

@@ -51,7 +51,7 @@ async def test_a_member_completes_or_reverses_it_without_a_question(h, how, name
     assert (h.grants("ann"), h.link("folder").key) == ({names[1]: "read"}, names[1])
     # Only the jobs' own notes remain. A move that was reversed has never been finished.
     is_unfinished = [stamp > 0 for _, stamp in h.catalog.setting("stopped-renames")]
-    assert is_unfinished == ([False] if names[0] == "Old/" else [False, True])
+    assert is_unfinished == ([False] if names[0] == "Old/" else [False] + [True] * 4)
 
 
 @pytest.mark.parametrize("how", ["upload", "rename", "unseen"])

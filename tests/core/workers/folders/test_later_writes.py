@@ -76,7 +76,8 @@ async def test_a_stopped_move_stays_noted_through_months_of_other_moves(h):
     h.clock.skew_us += 90 * DAY_US
     assert merges(h, "a/", "b/") and merges(h, "a/", "b/", kind="copy")
     assert merges(h, "b/", "a/") and merges(h, "a/x/", "b/x/")
-    assert not merges(h, "a/", "c/") and not merges(h, "a/x/", "b/y/")
+    assert merges(h, "a/", "c/") and merges(h, "c/", "b/") and merges(h, "c/a/", "c/b/")
+    assert not merges(h, "c/", "d/") and not merges(h, "a/x/", "b/y/")
 
 
 @simulated
@@ -86,6 +87,16 @@ async def test_a_finished_move_is_noted_for_twelve_hours(h):
     for hours, expected in ((-1000, True), (11, True), (13, False)):
         h.clock.skew_us = hours * DAY_US // 24
         assert merges(h, "a/", "b/") == expected and not merges(h, "b/", "a/")
+
+
+@simulated
+async def test_an_answer_about_one_folder_leaves_the_notes_of_the_others(h):
+    await h.put("a/1", "b/1", "b/2")
+    job, go_on = await h.paused("move", Selection.of_keys([b"a/", b"b/"], b"to/"), after=2)
+    await h.jobs.draft(h.request("move", "a/", "to/a/")).notes.write(is_answered=True)
+    assert merges(h, "b/", "to/b/")
+    go_on.set()
+    await h.ended(job)
 
 
 @slow
