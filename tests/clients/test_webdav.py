@@ -269,10 +269,6 @@ def test_libreoffice_needs_room_only_for_its_saves(drive, letter):
     check_saves(drive, gio, letter, libreoffice)
 
 
-class NotCurrent(Exception):
-    """The document's content must be restored from its history or from the bin."""
-
-
 def by_upload(drive, client, local):
     with suppress(AssertionError):
         client.put(local, "notes.txt")
@@ -289,20 +285,13 @@ def by_vim(drive, client, local):
     drive.run("vim", "--not-a-term", *commands, client.path / "notes.txt", may_fail=True)
 
 
-def known_fault(connect, save, reason):
-    return pytest.param(connect, save, marks=pytest.mark.xfail(raises=NotCurrent, reason=reason))
-
-
 @in_small_space
 @pytest.mark.parametrize(
     ("connect", "save"),
     [
         *((each, by_upload) for each in (cadaver, gio, gvfs_fuse, davfs2_without_delay)),
-        (gvfs_fuse, by_rename),
-        known_fault(rclone, by_upload, "rclone deletes a file whose upload was refused."),
-        known_fault(davfs2_without_delay, by_rename, "The LOCK's empty file becomes the document."),
-        known_fault(davfs2_without_delay, by_vim, "Vim sees no error, and deletes its backup."),
-        known_fault(gvfs_fuse, by_vim, "Vim sees no error, and deletes its backup."),
+        (rclone, by_upload),
+        *((each, by) for each in (gvfs_fuse, davfs2_without_delay) for by in (by_rename, by_vim)),
     ],
 )
 def test_a_save_without_room_loses_nothing(drive, connect, save, tmp_path):
@@ -313,7 +302,7 @@ def test_a_save_without_room_loses_nothing(drive, connect, save, tmp_path):
         save(drive, client, local)
         refusal = rf"PUT /dav/{drive.bucket}/\S+ 507"
         until(lambda: re.search(refusal, drive.node.log.read_text()), log=drive.node.log_tail)
-    assert [*filter(None, drive.history("notes.txt"))] == [data]
-    assert drive.bin() <= {"notes.txt"}
-    if drive.stored().get("notes.txt") != data:
-        raise NotCurrent
+    # The mount hides the error from Vim, which therefore does not rename its backup back.
+    name = "notes.txt~" if save is by_vim else "notes.txt"
+    assert [*filter(None, drive.history(name))] == [data] == [drive.stored().get(name)]
+    assert not drive.bin()

@@ -31,7 +31,7 @@ from garage_lite.core.store.versions.scan import START, page_after
 
 _is_temporary: Final = re.compile(
     rb"(?i:~|\.(te?mp|bak|part|partial|crdownload|crswap)|___jb_(tmp|old)___)\Z"
-    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913)\Z"
+    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913|Backup[_ ]of[_ ][^/]+)\Z"
     rb"|\.sb-[0-9a-f]{8}-\w{6}(/|\Z)|(^|/)\.TemporaryItems/"
 ).search
 _is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
@@ -42,7 +42,7 @@ _SHORT_VERSIONS: Final = 16
 """A cluster on slow links renames this many within the time that a client waits."""
 
 
-def _is_backup(old: bytes, new: bytes) -> bool:
+def is_backup(old: bytes, new: bytes) -> bool:
     """Blender's `a.blend1` and the usual `a.doc.old` only extend the name."""
     is_extended = splitext(old)[1] and new.startswith(old) and parent_of(old) == parent_of(new)
     return bool(_is_temporary(new) or is_extended)
@@ -53,8 +53,8 @@ def may_be_save(source: Name, target: Name, headers: Headers) -> bool:
     old, new = source.path, target.path
     if source.files.bucket.id != target.files.bucket.id:
         return False
-    if parent_of(old) != parent_of(new):
-        return bool(_is_temporary(old) or (_is_temporary(new) and not target.exists))
+    if parent_of(old) != parent_of(new):  # Another folder may have other readers.
+        return bool(_is_temporary(old) or (_is_temporary(parent_of(new)) and not target.exists))
     loses_type = not headers and splitext(old)[1].lower() != splitext(new)[1].lower()
     return bool(_is_temporary(old) or _is_temporary(new) or loses_type)
 
@@ -74,13 +74,14 @@ async def move(source: Name, target: Name, replace: bool, headers: Headers) -> N
     by = files.writer, old.decode()
     options = Options(headers, "all", (*by, False) if files.writer and not target.exists else None)
     if files.bucket.versioning.value != Versioning.OFF and may_be_save(source, target, headers):
-        if _is_temporary(old) or new[len(parent_of(new)) :] in old[len(parent_of(old)) :]:
+        is_upload = _is_temporary(old) and not (new.startswith(old) and _is_temporary(new))
+        if is_upload or new[len(parent_of(new)) :] in old[len(parent_of(old)) :]:
             await discard(source, keeps_current=True)
             options = Options(headers, "undeleted")
         else:
-            is_backup = await return_backup(target, old) or _is_backup(old, new)
-            if is_backup or not target.exists:
-                is_alone = is_backup or await has_long_history(source)
+            is_sure = await return_backup(target, old) or is_backup(old, new)
+            if is_sure or not target.exists:
+                is_alone = is_sure or await has_long_history(source)
                 options = Options(headers, "current" if is_alone else "all", (*by, True))
     await files.move(old, target.files, new, replace=replace, options=options)
 
@@ -98,7 +99,7 @@ async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
     if replaced_by == document or bool(_is_temporary(name.path)) + is_recent + is_saved >= 2:
         with suppress(NotTransferred, AccessDenied, DiskFull):  # It can still go to the bin.
             options = Options(
-                extent="undeleted" if _is_backup(document, name.path) else "all", is_old=True
+                extent="undeleted" if is_backup(document, name.path) else "all", is_old=True
             )
             await files.rename(name.path, document, True, options)
             return True

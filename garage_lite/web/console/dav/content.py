@@ -21,7 +21,13 @@ from garage_lite.core.store.files.reading import File
 from garage_lite.core.store.files.tree import EmptyBody, Name, Tree
 from garage_lite.core.store.objects.sse_c import check_key
 from garage_lite.web.console.dav.errors import DavError
-from garage_lite.web.console.dav.request import REPEAT_SECONDS, DavRequest, SeenBody, is_microsoft
+from garage_lite.web.console.dav.request import (
+    REPEAT_SECONDS,
+    DavRequest,
+    FailedUpload,
+    SeenBody,
+    is_microsoft,
+)
 from garage_lite.web.console.objects.download import inline_type
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.media_types import UNKNOWN, media_type
@@ -146,12 +152,19 @@ async def put(request: DavRequest) -> HttpResponse:
     with closing(_Upload(request, name)) as body:
         tables = request.node.admin.storage.tables
         space = tables.replica.space if tables.single_node else None
-        if space is not None and not space.fits((body.size or 0) + _RENAMES_BYTES):
-            raise space.limit_error()
         try:
+            if space is not None and not space.fits((body.size or 0) + _RENAMES_BYTES):
+                raise space.limit_error()
             version = await name.files.write(name.path, body, stored, condition=condition)
         except NoSuchKey as error:  # This is how the store refuses If-Match for a deleted file.
             raise PreconditionFailed from error
+        except Exception:
+            failed = FailedUpload(request.key.id, name.files.bucket.id, name.path, request.now_s)
+            request.failed.append(failed)
+            raise
+    for each in request.failed_beside(name):
+        if each.path == name.path and version.size:
+            request.failed.remove(each)
     reply.headers.append(("ETag", f'"{version.etag_text}"'))
     return reply
 

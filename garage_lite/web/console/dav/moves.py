@@ -206,6 +206,19 @@ async def _remove_key(name: Name, condition: WriteCondition | None = None) -> No
         raise result
 
 
+def _require_saved(request: DavRequest, name: Name, by: Name | None = None) -> None:
+    """Refuse to delete a file, or to replace it `by` an empty one, after its save has failed.
+
+    rclone then deletes the file. A mount hides the error, so that the editor finishes its save.
+    """
+    if not (name.version and name.version.size) or (by and by.version and by.version.size):
+        return
+    for _, _, path, _ in request.failed_beside(by or name):
+        is_related = saving.is_backup(path, name.path) or path.startswith(name.path)
+        if path == by.path if by else is_related:
+            raise DavError(403, "Saving this file has just failed, so it is kept for one minute.")
+
+
 def _end_locks(request: DavRequest, name: Name) -> None:
     for lock in request.locks_on(name, removes=True):
         if lock.place.startswith(place_of(name.files, name.path)):
@@ -221,6 +234,7 @@ async def delete(request: DavRequest) -> HttpResponse:
         request.depth()
     await request.check_conditions(name)
     request.require_unlocked(name, removes=True)
+    _require_saved(request, name)
     is_single = name.version or await name.files.is_empty(name.key)
     if not (is_single and (await saving.return_backup(name) or await saving.discard(name))):
         await _remove(request, name, is_conditional=True)
@@ -274,6 +288,7 @@ async def transfer(request: DavRequest) -> HttpResponse:
         if not await saving.discard(source, is_temporary=True):
             await _remove(request, source)
     else:
+        _require_saved(request, target, by=source)
         jobs = await _Jobs.of(request)
         act = jobs.transfer_file if source.version else jobs.transfer_folder
         await act(Kind.MOVE if is_move else Kind.COPY, source, target, replace)

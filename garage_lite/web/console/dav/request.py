@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -108,6 +109,13 @@ class SeenBody:
         self.start += data[: 256 - len(self.start)]
 
 
+class FailedUpload(NamedTuple):
+    key_id: str
+    bucket: bytes
+    path: bytes
+    at_s: float
+
+
 class DavRequest:
     def __init__(
         self, node: AttachedNode, locks: Locks, http: HttpExchange, key: AccessKey, by: Principal
@@ -116,6 +124,7 @@ class DavRequest:
         self.header = joined(http.headers)
         self.target = Target.parse(http.target)
         self.challenged: list[SeenBody] = []
+        self.failed = deque[FailedUpload]()
         self.held: set[Lock] = set()
         """The locks that the request has shown to be its own."""
 
@@ -126,6 +135,12 @@ class DavRequest:
     def close(self) -> None:
         for lock in self.held:
             lock.requests, lock.used_s = lock.requests - 1, self.now_s
+
+    def failed_beside(self, name: Name) -> list[FailedUpload]:
+        """Return this key's uploads into the same folder that have failed in the last minute."""
+        own = self.key.id, name.files.bucket.id, parent_of(name.path)
+        recent = (each for each in self.failed if self.now_s - each.at_s < 60)
+        return [each for each in recent if (*each[:2], parent_of(each.path)) == own]
 
     def depth(self, *allowed: str) -> str:
         depth = (self.header("depth") or "infinity").strip().lower()

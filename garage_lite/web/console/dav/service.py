@@ -23,7 +23,13 @@ from garage_lite.web.console.dav import content, locking, moves, properties
 from garage_lite.web.console.dav.errors import DavError, error_response
 from garage_lite.web.console.dav.locks import Locks
 from garage_lite.web.console.dav.login import Logins, repeats_upload
-from garage_lite.web.console.dav.request import REPEAT_SECONDS, DavRequest, SeenBody, is_finder
+from garage_lite.web.console.dav.request import (
+    REPEAT_SECONDS,
+    DavRequest,
+    FailedUpload,
+    SeenBody,
+    is_finder,
+)
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
 from garage_lite.web.http.discard import discard_body
@@ -86,6 +92,7 @@ class Drive:
         self._console, self._logins = console, Logins(console)
         self._locks = Locks(console.entropy.token(3))
         self._challenged = deque[SeenBody](maxlen=2048)  # Each takes up to 500 bytes.
+        self._failed = deque[FailedUpload](maxlen=256)
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
         http, node, clock = exchange_of(request), self._console.node, self._console.clock
@@ -139,7 +146,9 @@ class Drive:
         request[STREAMED] = reply.status, sent
         # Windows sends the whole body before it reads a refusal, also one that asks for the login.
         connection = cast(BoundedConnection, request.protocol)
-        await discard_body(connection, request.content, len if seen.size else seen.add)
+        await discard_body(connection, request.content, observe := len if seen.size else seen.add)
+        if request.content.is_eof() and request.content.exception() is None:
+            observe(request.content.read_nowait())  # A short body has arrived with its headers.
         if not seen.size and request.content.is_eof():
             seen.until_s = 0  # The file really is empty.
         elif seen.until_s:  # The body may have taken long.
@@ -165,6 +174,7 @@ class Drive:
         principal = Principal(Kind.KEY, client, key.id)
         with closing(DavRequest(node, self._locks, http, key, principal)) as asked:
             asked.challenged = [each for each in self._challenged if each.origin == by]
+            asked.failed = self._failed
             return await handler(asked)
 
 

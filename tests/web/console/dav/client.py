@@ -15,6 +15,7 @@ from tests.web.console.visitor import boto_for
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/24.4.0 (arm64)"
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.22631"
 OFFICE = "Microsoft Office Word 2014"
+ENCRYPTED = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
 _NUMBERS = count()
 
 

@@ -1,5 +1,6 @@
 """A PUT that is repeated after a login challenge stores the whole file or nothing."""
 
+import socket
 from random import Random
 
 import pytest
@@ -40,6 +41,16 @@ def test_the_nonce_tells_of_a_challenge_that_the_node_does_not_remember(space, r
         login = digest(*dav.login, reply.headers["WWW-Authenticate"], "PUT", url, 1)
         assert (reply := dav.send("PUT", url, iter([]), Authorization=login)).status == status
     assert space.history("file") == [b"file"]
+
+
+def test_a_short_body_that_arrives_with_its_headers_counts(space):
+    space.store("a")
+    head = f"PUT {space.dav.url('a')} HTTP/1.1\r\nHost: a\r\nUser-Agent: test\r\n"
+    with socket.create_connection(("127.0.0.1", space.node.admin_port)) as raw:
+        raw.sendall(f"{head}Transfer-Encoding: chunked\r\n\r\n3\r\nnew\r\n0\r\n\r\n".encode())
+        assert raw.recv(12) == b"HTTP/1.1 401"
+    found = [space.dav.status("PUT", "a", iter([data])) for data in (b"ew", b"", b"new")]
+    assert found == [400, 400, 204]
 
 
 def test_a_client_that_stops_at_the_challenge_must_start_again(space):

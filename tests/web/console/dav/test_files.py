@@ -12,12 +12,11 @@ import pytest
 
 from tests.e2e.client import Client
 from tests.waiting import until
-from tests.web.console.dav.client import EXPLORER, FINDER, Space, basic, date_body
+from tests.web.console.dav.client import ENCRYPTED, EXPLORER, FINDER, Space, basic, date_body
 from tests.web.console.dav.habits import AGENTS, DATE, explorer, finder, office, replay
 from tests.web.s3.auth.policies import deny
 
 CAFE, MAC_CAFE = "caf\u00e9", "cafe\u0301"
-ENCRYPTED = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
 
 
 @pytest.fixture(scope="module")

@@ -9,10 +9,9 @@ import pytest
 
 from tests.e2e.client import Client
 from tests.process import NodeProcess
-from tests.web.console.dav.client import OFFICE, Space
+from tests.web.console.dav.client import ENCRYPTED, OFFICE, Space
 from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
-from tests.web.console.dav.test_files import ENCRYPTED
-from tests.web.console.dav.test_login import link_status, member_key
+from tests.web.console.visitor import link_status, new_member
 
 SIZE = 10_000
 SAVES = [bytes([number]) * SIZE for number in range(3)]
@@ -37,7 +36,13 @@ def save(dav, name, backup, content, upload="A1B2C3D4"):
 
 @pytest.mark.parametrize(
     ("old", "new"),
-    [("a.jpg", "in/a.jpg"), ("a.kdbx", "b.kdbx"), ("README", "NOTES"), ("a.txt", "a.org")],
+    [
+        ("a.jpg", "in/a.jpg"),
+        ("a.pdf", "in/a.bak"),
+        ("a.kdbx", "b.kdbx"),
+        ("README", "NOTES"),
+        ("a.txt", "a.org"),
+    ],
 )
 def test_a_rename_in_a_full_space_takes_the_history_along(space, old, new):
     space.dav.ok("MKCOL", "in")
@@ -62,7 +67,9 @@ def test_a_save_needs_room_only_for_its_upload(space, habit, name):
 
 
 @pytest.mark.parametrize("ending", ["deleted", "replaced", "deleted late"])
-@pytest.mark.parametrize("backup", ["a.bak", "a.dwg1", "x7.$$$", "a.dwg.sb-0123abcd-AbC123"])
+@pytest.mark.parametrize(
+    "backup", ["a.bak", "Backup_of_a.dwg", "a.dwg1", "x7.$$$", "a.dwg.sb-0123abcd-AbC123"]
+)
 def test_a_backup_of_any_name_returns_to_its_document(space, backup, ending):
     space.dav.ok("PUT", "a.dwg", SAVES[0])
     for content in SAVES[1:]:
@@ -104,6 +111,26 @@ def test_a_temporary_file_with_content_of_its_own_goes_to_the_bin(space):
         assert space.history(name) == SAVES[:1]
 
 
+def test_a_document_with_a_temporary_name_keeps_its_history(space):
+    space.dav.ok("PUT", "a.bak", SAVES[0])
+    replay(space.dav, vim, "a.bak", SAVES[1])
+    assert space.history("a.bak") == SAVES[:2] and all_keys(space) == ["a.bak"]
+
+
+def test_the_steps_after_a_failed_upload_keep_the_document(without_bin):
+    space, dav = without_bin, without_bin.dav
+    space.store("a", "b~", "c", "other")
+    limit(space, 100)
+    dav.ok("PUT", "x1", b"")
+    assert {dav.status("PUT", name, SAVES[0]) for name in ("a", "b", "x1")} == {507}
+    assert dav.status("DELETE", "a") == dav.status("DELETE", "b~") == 403
+    assert dav.status("MOVE", "x1", to="c") == 403
+    dav.ok("PUT", "a", b"fits")
+    for name in ("a", "x1", "other"):
+        dav.ok("DELETE", name)
+    assert space.keys() == ["b~", "c"] and dav.ok("GET", "c").body == b"c"
+
+
 def test_a_link_follows_a_rename(space):
     space.store("a.jpg")
     link = Client(space.node).ask(
@@ -115,7 +142,7 @@ def test_a_link_follows_a_rename(space):
 
 @slow
 def test_a_member_who_may_not_delete_versions_saves_likewise(space):
-    dav = space.drive(OFFICE, member_key(space, "edi")[1])
+    dav = space.drive(OFFICE, new_member(space.node, "edi").ask("POST", "/v2/CreateKey", {}))
     grant = {"bucketId": space.id, "folder": "shared/", "access": "write", "permanentDelete": False}
     space.node.asked("AllowBucketAccount", {"name": "edi", **grant})
     space.dav.ok("MKCOL", "shared")
