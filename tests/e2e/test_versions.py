@@ -124,7 +124,7 @@ def test_emptying_says_what_stayed(page, node, s3):
     assert s3.list_objects_v2(Bucket="locked")["KeyCount"] == 2
     dialog.get_by_role("textbox").fill("Locked ")
     press(dialog, "Delete everything")
-    expect(dialog).to_contain_text("not empty: 1 locked version")
+    expect(dialog).to_contain_text("not empty: 1 version (1 byte) was kept")
     expect(dialog).to_contain_text(NAME)
     look(page, "emptying")
     assert s3.list_objects_v2(Bucket="locked")["KeyCount"] == 1
