@@ -163,7 +163,9 @@ class Imports:
         if {".", ".."} & {*folders}:
             raise InvalidArgument(coded("import.dots", "A folder's name can't be one or two dots."))
         if options.overwrite and (options.check or options.keep_both):
-            raise InvalidArgument("--overwrite can't be combined with --check or --keep-both.")
+            raise InvalidArgument(
+                coded("import.flags", "--overwrite can't be combined with --check or --keep-both.")
+            )
         access = replace(access, prefix="".join(f"{each}/" for each in folders))
         try:
             self._context.access.catalog.resolve(bucket)
