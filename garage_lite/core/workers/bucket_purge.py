@@ -2,8 +2,8 @@
 
 The job aborts the key's unfinished uploads, then removes its versions and delete markers, which
 makes the earlier versions current again. It bypasses a retention in governance mode, and no other
-lock. It adds no version, so it works on a full disk. A preview does the same without writing.
-Last, it undoes the key's renames on a drive. `core/store/purge_plan.py` makes the decisions.
+lock. That works on a full disk. A preview does the same without writing. Last, the job undoes the
+key's renames on a drive, which needs room. `core/store/purge_plan.py` makes the decisions.
 """
 
 from __future__ import annotations
