@@ -7,9 +7,11 @@ import subprocess
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from garage_lite.cli.remote.import_folder import _file_system_id
 from tests.clients.conftest import Site, boto_client
 from tests.cluster.processes import process_cluster
 from tests.durability.small_disk import small_disk
@@ -192,3 +194,12 @@ def test_it_resumes_in_a_cluster_with_a_node_down(tmp_path, monkeypatch):
         with second.s3_client(key) as s3:
             assert {name: s3.call("GET", "many", name).body for name in files} == files
         until(lambda: not readers(first))
+
+
+@pytest.mark.parametrize(("major", "number", "ids"), [(8, 0, 2), (8, 5, 1), (0, 0, 1)])
+def test_a_disk_without_an_id_is_never_taken_for_an_earlier_one(monkeypatch, major, number, ids):
+    folder = Mock(**{"stat.return_value.st_dev": os.makedev(major, 1)})
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "glob", lambda *_: [])
+        patch.setattr(os, "statvfs", lambda _: Mock(f_fsid=number))
+        assert len({_file_system_id(folder) for _ in range(2)}) == ids

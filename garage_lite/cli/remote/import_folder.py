@@ -116,7 +116,9 @@ def _file_system_id(path: Path) -> str:
         with suppress(FileNotFoundError):  # That disk was just unplugged.
             if link.stat().st_rdev == device:
                 return link.name
-    return str(os.statvfs(path).f_fsid)
+    number = os.statvfs(path).f_fsid
+    # The FUSE drivers of NTFS and exFAT report 0. Such a disk counts as a new one each time.
+    return os.urandom(16).hex() if os.major(device) and not number else str(number)
 
 
 def _fork(reader: FolderReader) -> int:
