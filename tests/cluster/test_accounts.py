@@ -6,6 +6,7 @@ import pytest
 
 from tests.cluster.processes import process_cluster
 from tests.process import Key
+from tests.waiting import until
 from tests.web.console.visitor import PASSWORD, Visitor, link_status, new_member, with_space
 
 
@@ -50,6 +51,24 @@ def test_disabling_ends_logins_keys_and_links_also_on_a_node_that_was_down(tmp_p
         with pytest.raises(AssertionError, match="nothing was changed"):
             first.cli("account", "reset", "ann")
         assert b"Only admin can log in" in ann.call("GET", "/login").body
+
+
+def test_a_full_quota_is_shown_on_every_node_and_after_a_restart(tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with process_cluster(tmp_path, count=3) as cluster:
+        cluster.start()
+        first, second, _ = cluster.nodes
+        (zoe, bucket), (bob, _) = with_space(first, "zoe", quota=5000), with_space(second, "bob")
+        assert zoe.call("PUT", f"/api/objects/{bucket}/content", bytes(6000), key="a").status == 403
+        away = Visitor(second)
+        away.log_in("zoe")
+        until(lambda: away.ask("GET", "/api/full-quotas")["own"], 90)
+        assert bob.ask("GET", "/api/full-quotas") == {"own": False, "shared": False}
+        first.stop()
+        first.start()
+        assert "The quota of zoe has refused an upload" in first.cli("troubles")
+        second.asked("UpdateAccount", {"name": "zoe", "noQuota": True})
+        until(lambda: not away.ask("GET", "/api/full-quotas")["own"], 90)
 
 
 def test_a_private_space_is_made_with_a_node_down_and_holds_there(tmp_path, monkeypatch):

@@ -34,7 +34,7 @@ COMMANDS: Final = (
         _NAME,
         _ADMIN,
         _QUOTA,
-        value_option("--space", "BUCKET", "Create its private bucket, with --quota as the limit"),
+        value_option("--space", "BUCKET", "Create its private bucket, which --quota can limit"),
         KEEP_VERSIONS,
         shows=True,
         examples=("alice --space alice-files --quota 200GB", "bob --admin"),

@@ -606,19 +606,20 @@ def _voltage_conditions(
 
 # --- free space
 
+SEE_SPACE: Final = RemedyAction("see_buckets", page="buckets/space")
+
 
 def _space_remedy(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
     if minutes := condition.detail.get("freeingMinutes"):
         yield RemedyAction("wait_for_space" if minutes == 1 else "wait_longer_for_space")
     if condition.kind is NO_INODES:
         yield RemedyAction("free_inodes")
+        yield SEE_SPACE
     elif condition.kind in (LIMIT_NEAR, LIMIT_REACHED):
         yield RemedyAction("raise_limit", page="nodes")
-        yield RemedyAction("see_buckets", page="buckets")
-        yield RemedyAction("expire_old", page="buckets")
+        yield SEE_SPACE
     else:
-        for name in ("see_buckets", "set_quota", "expire_old"):
-            yield RemedyAction(name, page="buckets")
+        yield SEE_SPACE
         yield RemedyAction("add_node", page="nodes")
     if condition.detail.get("keepsBlocks"):
         yield RemedyAction("accept_for_space")

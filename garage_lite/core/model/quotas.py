@@ -11,11 +11,12 @@ from operator import add, sub
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccountQuotaExceeded, QuotaExceeded
+from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.k2v import Item
-from garage_lite.core.model.lifecycle import noncurrent_days
+from garage_lite.core.model.lifecycle import DAY_MS, noncurrent_days
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, thumbnail_of
 from garage_lite.core.model.rowkeys import TABLE_AT, TIMESTAMP_BYTES, Table, timestamp_of
@@ -33,6 +34,7 @@ _PART_BYTES_MIN: Final = 4 * KIB
 """The disk space of the smallest block."""
 _USUAL_ROW_BYTES: Final = 512
 """An overwrite grows by its headers and tags only if they make its row larger than this."""
+REFUSAL_MS: Final = 3 * DAY_MS
 COUNTED_TABLES: Final = (Table.OBJECT, Table.UPLOAD, Table.PART, Table.PENDING, Table.K2V_ITEM)
 
 
@@ -149,6 +151,24 @@ class Growth(NamedTuple):
     """The content that it writes, which takes space beside what it replaces until it ends."""
     replaces: int | None = None
     """For an upload of a key that has an object: the size that its completion will free."""
+
+
+class RefusedUpload(NamedTuple):
+    """The room that the latest refused upload under a quota needed."""
+
+    bucket: BucketId
+    size: int
+    """It includes the parts of open uploads, because their room comes back when they fail."""
+    entries: int
+    at_ms: int = 0
+    """When the health check first saw it."""
+
+    def still_needs(self, size_max: int | None, now_ms: int) -> Growth:
+        """Return the room that ends the warning. Once nobody tries any more, a hundredth of the
+        quota is enough, or one oversized file would cause a warning for good."""
+        is_old = abs(now_ms - self.at_ms) > REFUSAL_MS
+        size = min(self.size, (size_max or 0) // 100) if is_old else self.size
+        return Growth(size, _USUAL_ROW_BYTES, self.entries)
 
 
 def replaced_by(supersedes: Supersedes, alive: Sequence[ObjectVersion]) -> list[ObjectVersion]:

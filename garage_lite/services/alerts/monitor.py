@@ -27,6 +27,7 @@ from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
 from garage_lite.services.alerts.operations import destinations
 from garage_lite.services.alerts.service import AlertService
 from garage_lite.web.admin.handlers.event_log import EventLog
+from garage_lite.web.admin.handlers.full_quotas import recall_refusals
 from garage_lite.web.admin.handlers.health_probes import observe
 from garage_lite.web.admin.protocol.context import AdminContext
 
@@ -85,6 +86,8 @@ class HealthMonitor:
         self._observe_seconds = OBSERVE_SECONDS
         self._recording = _SingleTask(self._record)
         self._cleaning = _SingleTask(self._remove_expired_links)
+        self._reviewing = _SingleTask(self._review_quotas)
+        recall_refusals(context, [*self._dispatcher.unrecorded(), *self._log.events()])
 
     async def run(self) -> None:
         """Check until cancelled."""
@@ -105,7 +108,8 @@ class HealthMonitor:
                 await self._cleaning.result(0)
         finally:
             self._context.disks.listeners.remove(self._note_disk_change)
-            await cancel_and_wait(self._observing.task, self._recording.task, self._cleaning.task)
+            work = self._observing, self._recording, self._cleaning, self._reviewing
+            await cancel_and_wait(*(each.task for each in work))
 
     def _note_disk_change(self) -> None:
         """Check early, but only once per interval, because a disk's state can flap."""
@@ -127,6 +131,8 @@ class HealthMonitor:
         """Find the new events and queue their alerts."""
         context, dispatcher = self._context, self._dispatcher
         dispatcher.configure(destinations(context))
+        if context.storage.quotas.refused:
+            await self._reviewing.result(WRITE_SECONDS)
         complete = await self._observing.result(self._observe_seconds)
         self._observe_seconds = OBSERVE_SECONDS * (1 if complete else 6)  # It may just be slow.
         seen = complete or await observe(context, reads_metadata=False)
@@ -155,6 +161,12 @@ class HealthMonitor:
             self._dispatcher.recorded(events)
         else:
             self._dispatcher.save_soon()
+
+    async def _review_quotas(self) -> None:
+        try:
+            await self._context.storage.quotas.review_refusals(self._context.clock.now_ms())
+        except NodeError as error:
+            log.debug("Full quotas will be checked later: %s", error.message)
 
     async def _remove_expired_links(self) -> None:
         context = self._context

@@ -19,6 +19,7 @@ from garage_lite.core.workers.runtime.runner import WorkerStatus
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings
 from garage_lite.web.admin.handlers.event_messages import notice_text, sentence_of
+from garage_lite.web.admin.handlers.full_quotas import QUOTA_FULL
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.handlers.statistics import stored_totals
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
@@ -90,6 +91,7 @@ async def health_summary(
     remarks = [
         sentence_of(HealthEvent(since_ms, Transition.BEGUN, problem), language)
         for problem, since_ms in state.problems
+        if problem.kind is not QUOTA_FULL  # It names a person or a bucket.
     ]
     if not context.layout.ready:
         return "warn", t("status.no_role"), [*remarks, t("status.no_role_hint")]

@@ -205,7 +205,7 @@ class Uploads:
             return Growth(0, row_bytes(len(row), len(upload.encode())), 1, replaces=replaces)
 
         try:
-            async with self._storage.quotas.reserving(request.bucket, growth):
+            async with self._storage.quotas.reserving(request.bucket, growth, is_upload=True):
                 await self._tables.write([Update(row, upload.encode())], checks=checks)
         except BucketClosing:
             await resolve_abandoned_deletion(self._tables, self._storage.clock, request.bucket.id)

@@ -24,6 +24,7 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import Checksum
 from garage_lite.core.model.quotas import (
     Growth,
+    RefusedUpload,
     Usage,
     account_advice,
     check_growth,
@@ -41,6 +42,7 @@ counted twice because they are just ending."""
 _WRITTEN_BYTES_MIN: Final = 16 * MIB
 """Concurrent overwrites may together write this much, or else as much as the quota."""
 _METER_BYTES: Final = 256 * KIB
+_REFUSED_MAX: Final = 1000
 
 Measure = Callable[[], Awaitable[Growth]]
 """Returns what a write adds, from a read of what it replaces."""
@@ -81,7 +83,8 @@ class _Writes:
 class _Limit(NamedTuple):
     """The quotas of a bucket, or the quota of an account."""
 
-    name: BucketId | str
+    name: str
+    """The id of the account, or that of the bucket in hex."""
     buckets: Sequence[BucketId]
     size_max: int | None
     check: Callable[[Usage, Growth, Growth], None]
@@ -90,7 +93,9 @@ class _Limit(NamedTuple):
 class Quotas:
     def __init__(self, tables: TableCoordinator) -> None:
         self._tables = tables
-        self._writes: dict[BucketId | str, _Writes] = {}
+        self._writes: dict[str, _Writes] = {}
+        self.refused: dict[str, RefusedUpload] = {}
+        """By the name of the quota, for as long as the upload would be refused again."""
 
     def limited(self, bucket: BucketId) -> Bucket | None:
         """Return the bucket from this node's catalog if it has a quota."""
@@ -132,6 +137,27 @@ class Quotas:
                 found.append(max(size_max - used, 0))
         return found
 
+    async def review_refusals(self, now_ms: int) -> None:
+        """Forget the refusals of the quotas that have room again. Raises QuorumNotReached."""
+        for name in list(self.refused):
+            if (refused := self.refused.get(name)) is None:
+                continue
+            refused = self.refused[name] = refused._replace(at_ms=refused.at_ms or now_ms)
+            if await self._has_room(name, refused, now_ms) and self.refused.get(name) is refused:
+                del self.refused[name]
+
+    async def _has_room(self, name: str, refused: RefusedUpload, now_ms: int) -> bool:
+        bucket = self.limited(refused.bucket)
+        limits = self._limits(bucket) if bucket and not bucket.deleted else ()
+        if (limit := next((each for each in limits if each.name == name), None)) is None:
+            return True
+        usage = (await self.total_usage(limit.buckets))._replace(part_bytes=0)
+        try:
+            limit.check(usage, refused.still_needs(limit.size_max, now_ms), Growth())
+        except QuotaExceeded:
+            return False
+        return True
+
     async def usage_beside(
         self, buckets: Sequence[BucketId], measure: Measure
     ) -> tuple[Usage, Growth]:
@@ -141,26 +167,28 @@ class Quotas:
         return await asyncio.gather(self.total_usage(buckets), measure())
 
     @asynccontextmanager
-    async def reserving(self, bucket: Bucket | None, measure: Measure) -> AsyncIterator[None]:
+    async def reserving(
+        self, bucket: Bucket | None, measure: Measure, *, is_upload: bool = False
+    ) -> AsyncIterator[None]:
         """Hold a reservation of `measure()` if the bucket has a quota. See `Reservation.set`."""
         if bucket is None or not has_quotas(bucket):
             yield
             return
-        with self.reservation(bucket) as reservation:
+        with self.reservation(bucket, is_upload=is_upload) as reservation:
             await reservation.set(measure)
             yield
 
     @contextmanager
-    def reservation(self, bucket: Bucket) -> Iterator[Reservation]:
+    def reservation(self, bucket: Bucket, *, is_upload: bool = True) -> Iterator[Reservation]:
         """Provide an empty reservation in a bucket that has a quota, and release it at the end."""
+        share = partial(self._share, upload_to=bucket.id if is_upload else None)
         with ExitStack() as stack:
-            shares = [stack.enter_context(self._share(limit)) for limit in self._limits(bucket)]
-            yield Reservation(shares)
+            yield Reservation([stack.enter_context(share(each)) for each in self._limits(bucket)])
 
     def _limits(self, bucket: Bucket) -> Iterator[_Limit]:
         if bucket.quotas.value is not None:
             check = partial(check_growth, bucket)
-            yield _Limit(bucket.id, [bucket.id], bucket.quotas.value[0], check)
+            yield _Limit(bucket.id.hex(), [bucket.id], bucket.quotas.value[0], check)
         if (account_id := bucket.documents.get(CREATOR)) is None:
             return
         view = self._tables.durable()
@@ -171,10 +199,10 @@ class Quotas:
             yield _Limit(account_id, buckets, account.quota, check)
 
     @contextmanager
-    def _share(self, limit: _Limit) -> Iterator[_Share]:
+    def _share(self, limit: _Limit, upload_to: BucketId | None) -> Iterator[_Share]:
         writes = self._writes.setdefault(limit.name, _Writes())
         writes.count += 1
-        share = _Share(self, limit, writes)
+        share = _Share(self, limit, writes, upload_to)
         try:
             yield share
         finally:
@@ -189,11 +217,14 @@ class Quotas:
 class _Share:
     """The part of one quota that one write has taken."""
 
-    def __init__(self, quotas: Quotas, limit: _Limit, writes: _Writes) -> None:
+    def __init__(
+        self, quotas: Quotas, limit: _Limit, writes: _Writes, upload_to: BucketId | None
+    ) -> None:
         self.growth = Growth()
         self._quotas = quotas
         self._limit = limit
         self._writes = writes
+        self._upload_to = upload_to
 
     async def set(self, measure: Measure) -> None:
         writes, loop = self._writes, asyncio.get_running_loop()
@@ -205,6 +236,7 @@ class _Share:
                 self._limit.check(usage, growth, Growth())
             except QuotaExceeded:
                 if is_repeated or (writes.count == 1 and writes.released is released):
+                    self._note(usage, growth, is_refused=True)
                     raise
                 is_repeated = True  # The same key may have been written between the two reads.
                 continue
@@ -214,14 +246,29 @@ class _Share:
             try:
                 self._limit.check(usage, growth, _sum(others, ended))
                 self._check_written(growth, others)
-            except (QuotaExceeded, Unavailable):
+            except (QuotaExceeded, Unavailable) as error:
                 if loop.time() >= deadline:
+                    if isinstance(error, QuotaExceeded):
+                        self._note(usage, _sum(others, growth), is_refused=True)
                     raise
                 if writes.released is released:
                     await self._wait(deadline)
             else:
+                self._note(usage, growth, is_refused=False)
                 self.growth, writes.reserved = growth, _sum(others, growth)
                 return
+
+    def _note(self, usage: Usage, growth: Growth, *, is_refused: bool) -> None:
+        """Remember a refused upload, until a new one that is at least as large is admitted."""
+        if self._upload_to is None:
+            return
+        name, size = self._limit.name, usage.part_bytes + growth.content_bytes
+        refused, is_new = self._quotas.refused, self.growth == Growth()
+        known = refused.get(name)
+        if is_refused and (known or len(refused) < _REFUSED_MAX):
+            refused[name] = RefusedUpload(self._upload_to, size, growth.entries)
+        elif known and is_new and size >= known.size and growth.entries >= known.entries:
+            del refused[name]
 
     def _check_written(self, growth: Growth, others: Growth) -> None:
         size_max = self._limit.size_max

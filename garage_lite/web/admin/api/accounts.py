@@ -97,9 +97,11 @@ class UpdateAccountRequest(TypedDict):
     disabled: NotRequired[bool | None]
     """Stops its logins, keys and share links."""
     createBucket: NotRequired[bool | None]
-    """Lets it create buckets. Needs a quota."""
+    """Lets it create buckets. Needs a quota, or `noQuota`."""
     quota: NotRequired[Count | None]
     """Total bytes of the buckets that it creates."""
+    noQuota: NotRequired[bool | None]
+    """Removes the quota, unless `quota` is given."""
     policy: NotRequired[str | None]
     """Garage Lite: the identity policy as JSON text. The empty text removes it."""
 
@@ -112,7 +114,7 @@ class CreateAccountRequest(UpdateAccountRequest):
     invite: NotRequired[bool | None]
     """False creates no link, for an account that only has keys."""
     space: NotRequired[PrivateSpace | None]
-    """Also create a private space. Needs `quota` and the scope CreateBucket."""
+    """Also create a private space. Needs the scope CreateBucket."""
 
 
 class SetAccountAdministratorRequest(TypedDict):

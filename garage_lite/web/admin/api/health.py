@@ -52,6 +52,14 @@ class ConditionDetail(TypedDict, total=False):
     """Whether an offline node was reached only through nodes that are offline"""
     awayDays: Count
     """For how many days a node has been offline, if that is a week or more"""
+    account: str
+    """Name of the account whose quota has refused an upload"""
+    bucket: str
+    """Name of the bucket to which that upload went"""
+    bucketId: str
+    """ID of that bucket"""
+    neededBytes: Count
+    """Room that the upload needed"""
     keptBytes: Count
     """Size of the blocks that accepting the loss releases"""
     keepsBlocks: bool

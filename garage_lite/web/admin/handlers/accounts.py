@@ -73,10 +73,8 @@ async def create_account(
     settings |= {"admin": is_admin, "invitation": invitation}
     if space is None:
         made = await context.accounts.create(name, **settings)
-    elif is_admin or "quota" not in settings:
-        raise bad_request(
-            coded("account.space", "A private space needs a quota, and is only for a member.")
-        )
+    elif is_admin:
+        raise bad_request(coded("account.space", "A private space is only for a member."))
     else:
         await authorize("CreateBucket")
         made = await context.accounts.create_with_space(
@@ -117,7 +115,7 @@ def _settings(
     """Return the settings that the request changes, as keyword arguments of `Accounts.set`."""
     flags = {"disabled": request.get("disabled"), "creates_buckets": request.get("createBucket")}
     found: dict[str, Any] = {name: value for name, value in flags.items() if value is not None}
-    if (quota := request.get("quota")) is not None:
+    if (quota := request.get("quota")) is not None or request.get("noQuota"):
         found["quota"] = quota
     elif found.get("creates_buckets") and (old is None or old.quota is None):
         raise bad_request(coded("account.needs_quota", "Creating buckets needs a total quota."))

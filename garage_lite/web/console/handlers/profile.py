@@ -19,10 +19,13 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.core.errors import Unavailable
+from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.passwords import password_problem
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.handlers.accounts import account_json
+from garage_lite.web.admin.handlers.full_quotas import QUOTA_FULL
+from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.auth.second_factor import (
@@ -49,7 +52,7 @@ from garage_lite.web.console.state.context import (
     Route,
     as_json,
 )
-from garage_lite.web.console.state.rights import start_folder
+from garage_lite.web.console.state.rights import start_folder, visible_buckets
 
 
 async def show_session(ctx: RequestContext) -> web.StreamResponse:
@@ -84,6 +87,16 @@ async def _has_jobs(ctx: RequestContext) -> bool:
     except (OSError, Unavailable):
         return True
     return jobs is not None and bool(jobs.records(ctx.account_id if ctx.is_member else None))
+
+
+async def show_full_quotas(ctx: RequestContext) -> web.StreamResponse:
+    """Say whether the member's `own` quota has refused an upload, or that of a `shared` bucket."""
+    problems = (await cluster_state(ctx.node.admin, ask_peers=False)).problems
+    full = {each.detail.get("subject") for each, _ in problems if each.kind is QUOTA_FULL}
+    others = full - {ctx.account_id}
+    buckets = await visible_buckets(ctx) if others else []
+    is_shared = any(others & {each.id.hex(), each.documents.get(CREATOR)} for each in buckets)
+    return as_json({"own": ctx.account_id in full, "shared": is_shared})
 
 
 async def list_password_operations(ctx: RequestContext) -> web.StreamResponse:
@@ -161,6 +174,7 @@ async def _set_second_factor(ctx: RequestContext, factor: SecondFactor | None) -
 
 ROUTES: Final = (
     Route("GET", "/api/session", show_session, AccessLevel.MEMBER),
+    Route("GET", "/api/full-quotas", show_full_quotas, AccessLevel.MEMBER),
     Route("POST", "/api/password", change_password, AccessLevel.MEMBER),
     Route("GET", "/api/password-operations", list_password_operations),
     Route("GET", "/api/second-factor", offer_secret, AccessLevel.MEMBER),
