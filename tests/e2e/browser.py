@@ -110,6 +110,12 @@ def prefer_lists(page: Page) -> None:
     page.add_init_script("if (location.host) localStorage['photos view'] ??= 'list'")
 
 
+def confirm(within, button):
+    """Type the password and press the button."""
+    within.locator("[name=password]").fill(PASSWORD)
+    within.get_by_role("button", name=button, exact=True).click()
+
+
 def picture(page: Page, name: str, *, full_page: bool = True) -> None:
     """Save a screenshot of the page if SCREENSHOTS is set."""
     if SCREENS is not None:

@@ -8,7 +8,7 @@ from contextlib import closing
 import boto3
 from playwright.sync_api import expect
 
-from tests.e2e.browser import PASSWORD, check_accessible, picture
+from tests.e2e.browser import PASSWORD, check_accessible, confirm, picture
 from tests.e2e.client import Client
 from tests.process import REGION
 from tests.waiting import until
@@ -31,13 +31,14 @@ def test_a_preview_and_a_restore(page, node):
 
         page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=recovery")
         page.get_by_label("Date and time").fill(page.evaluate(_LOCAL_TIME, then * 1000))
+        page.get_by_label("All files", exact=True).check()
         page.get_by_role("button", name="Preview").click()
         expect(page.get_by_role("button", name="Restore now")).to_be_visible()
         expect(page.get_by_text("<b>note</b>")).to_be_visible()
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"ransom"
         picture(page, "bucket-restore")
         check_accessible(page)
-        page.get_by_role("button", name="Restore now").click()
+        confirm(page, "Restore now")
         expect(page.get_by_text("The restore is complete.")).to_be_visible()
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"draft"
         page.reload()
@@ -60,10 +61,11 @@ def test_a_purge_removes_the_writes_of_the_chosen_key(page, node):
         thief.put_object(Bucket="archive", Key="<b>note</b>", Body=b"pay")
         bucket = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias="archive")["id"]
 
-        page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=recovery")
+        page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=advanced")
         page.get_by_label("Written after").fill(page.evaluate(_LOCAL_TIME, then * 1000))
         page.get_by_role("button", name="Show these writes").click()
         expect(page.get_by_text("Versions: 3 (")).to_be_visible()
+        expect(page.get_by_role("button", name="Remove these writes")).to_have_count(0)
         page.get_by_label("Written by").select_option(stolen.access_key)
         expect(page.get_by_text("Versions: 2 (")).to_be_visible()
         expect(page.get_by_text("This key can still write")).to_be_visible()

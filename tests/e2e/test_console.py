@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.e2e.browser import AXE, NARROW, PASSWORD, WIDE, Watched, check_fits, picture
+from tests.e2e.browser import AXE, NARROW, PASSWORD, WIDE, Watched, check_fits, confirm, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 
@@ -118,11 +118,12 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="New bucket").click()
     page.get_by_label("Name").fill("my-site")
     page.get_by_role("button", name="Create").click()
-    expect(page.get_by_role("dialog", name="The key “my-site” is ready")).to_be_visible()
-    page.get_by_role("button", name="Done").click()
     page.get_by_role("link", name="Bucket settings").click()
     tabs = page.get_by_role("navigation", name="my-site")
     tabs.get_by_role("link", name="Access").click()
+    page.get_by_role("button", name="New key for this bucket").click()
+    expect(page.get_by_role("dialog", name="The key “my-site” is ready")).to_be_visible()
+    page.get_by_role("button", name="Done").click()
     owner = page.get_by_role("checkbox", name="Owner: my-site")
     expect(owner).not_to_be_checked()
     owner.check()
@@ -138,11 +139,13 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_placeholder("New alias").fill("www.example.org")
     page.get_by_role("button", name="Add", exact=True).click()
     expect(page.get_by_text("www.example.org")).to_be_visible()
-    page.get_by_role("link", name="Protection", exact=True).click()
+    page.get_by_role("main").get_by_role("link", name="Advanced").click()
     rules = page.get_by_text("Remove incomplete uploads after 7 days.")
     expect(rules).to_have_count(1)  # A new bucket has this rule.
     page.get_by_role("button", name="Add a rule").click()
     page.get_by_role("radio", name="Incomplete uploads").check()
+    page.get_by_label("All files", exact=True).check()
+    page.get_by_label("Number of days", exact=True).fill("7")
     page.get_by_role("dialog").get_by_role("button", name="Add").click()
     expect(rules).to_have_count(2)
     page.get_by_role("link", name="Applications", exact=True).click()
@@ -165,7 +168,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("link", name="General", exact=True).click()
     page.get_by_role("button", name="Delete this bucket").click()
     page.get_by_label("to confirm").fill("my-site")
-    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    confirm(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()
     expect(page.get_by_role("link", name="my-site")).to_have_count(0)
 

@@ -70,10 +70,11 @@ def test_a_member_empties_their_own_bin(browser, node):
         look(page, "bin")
         page.get_by_role("button", name="Empty the bin").click()
         dialog = page.get_by_role("dialog")
+        dialog.get_by_label("Only the bin").check()
         for password, answer in (("wrong", "password"), (PASSWORD, "The bin was emptied.")):
             dialog.locator("[type=password]").fill(password)
             dialog.get_by_role("button", name="Delete permanently").click()
-            expect(dialog.locator(".notice")).to_contain_text(answer)
+            expect(dialog.locator(".notice, .error")).to_contain_text(answer)
             look(page, "bin-wrong" if password == "wrong" else "bin-done")
         dialog.get_by_role("button", name="Close").click()
         expect(page.get_by_text("No deleted files")).to_be_visible()

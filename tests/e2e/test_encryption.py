@@ -14,7 +14,7 @@ def test_uploads_are_encrypted_once_the_bucket_card_says_so(page, node):
     client = Client(node)
     at = client.bucket("private")
     bucket = at.rpartition("/")[2]
-    page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=protection")
+    page.goto(f"{node.url}/#/buckets/{bucket}/settings")
     page.get_by_role("checkbox", name="Encrypt new files").check()
     expect(page.get_by_text("lost if the cluster key is lost")).to_be_visible()
     picture(page, "bucket-encryption")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, Request, Route, expect
 
-from tests.e2e.browser import NARROW, WIDE, Watched, picture
+from tests.e2e.browser import NARROW, WIDE, Watched, confirm, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.waiting import until
@@ -99,7 +99,7 @@ def test_a_folder_comes_in_and_out(
     assert download.value.suggested_filename == "trip.zip"
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("button", name="Delete").click()
-    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    confirm(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_text("13 files deleted")).to_be_visible()
     assert client.ask("GET", at) == {"folders": [], "objects": [], "next": None}
 
@@ -259,8 +259,8 @@ def test_a_long_list_stays_open_when_one_file_goes(
     open_bucket(page, node, at)
     page.get_by_role("button", name="Show more").click()
     page.get_by_role("button", name="199.txt").click()
-    for _ in range(2):  # the second click confirms
-        page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    confirm(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_text("200 files")).to_be_visible()
     expect(page.get_by_role("button", name="199.txt")).to_have_count(0)
     expect(page.get_by_role("button", name="200.txt")).to_be_visible()

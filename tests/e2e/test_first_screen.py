@@ -206,6 +206,16 @@ def test_the_files_say_when_there_is_a_problem(browser, home):
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
 
 
+def test_the_files_say_that_there_is_no_backup_until_that_is_dismissed(browser, home):
+    with opened(browser) as (page, _):
+        log_in(page, home)
+        expect(page.get_by_text("This box has no backup.")).to_be_visible()
+        page.get_by_role("button", name="Dismiss").click()
+        expect(page.locator(".banner")).to_have_count(0)
+        page.reload(wait_until="networkidle")
+        expect(page.locator(".banner")).to_have_count(0)
+
+
 ONE, OTHER = "/mnt/one", "s3://elsewhere"
 
 

@@ -44,6 +44,7 @@ def invite(page, node):
     look(page, "grant")
     press(page, "Save")
     press(page, "Set a quota")
+    page.get_by_role("dialog").get_by_role("checkbox").check()
     page.get_by_label("Total size in GB").fill("1,5")
     press(page, "Save")
     expect(page.get_by_text("of 1.5")).to_be_visible()

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests import process
-from tests.e2e.browser import NAME, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import NAME, check_accessible, check_fits, confirm, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.photos import Traffic, noisy, video, with_exif
@@ -471,7 +471,7 @@ def test_the_viewer_continues_after_its_dialogs(page, album):
     def delete(answer="Delete"):
         page.locator(".pswp").get_by_role("button", name="Actions").click()
         page.locator("dialog .entry-menu").get_by_role("button", name="Delete").click()
-        page.locator("dialog .actions").get_by_role("button", name=answer).click()
+        confirm(page.locator("dialog form"), answer)
 
     album.put(dict.fromkeys(["1.jpg", "2.jpg", "10.jpg"], noisy(page, 120, 90)))
     album.open(page)

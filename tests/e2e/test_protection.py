@@ -7,7 +7,7 @@ import json
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NARROW, check_accessible, check_fits, picture
+from tests.e2e.browser import NARROW, check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
 
 
@@ -24,14 +24,14 @@ def visit(page, node, client, name, tab):
 
 
 def test_compliance_mode_must_be_confirmed(page, node, client):
-    info = visit(page, node, client, "locked", "settings?page=protection")
+    info = visit(page, node, client, "locked", "settings?page=advanced")
     page.get_by_role("button", name="Enable Object Lock").click()
     dialog = page.get_by_role("dialog")
     dialog.get_by_role("radio", name="Compliance").check()
     expect(dialog).to_contain_text("Compliance mode can’t be undone")
     dialog.get_by_label("Retention period").fill("2")
     dialog.get_by_label("Unit").select_option("years")
-    dialog.get_by_role("button", name="Save").click()
+    confirm(dialog, "Save")
     expect(dialog.get_by_role("checkbox")).to_be_focused()
     assert "objectLock" not in info()
     check_accessible(page)
@@ -42,7 +42,7 @@ def test_compliance_mode_must_be_confirmed(page, node, client):
 
     page.get_by_role("button", name="Change the default retention").click()
     dialog.get_by_role("radio", name="No default retention").check()
-    dialog.get_by_role("button", name="Save").click()
+    confirm(dialog, "Save")
     expect(page.get_by_text("only if the application asks")).to_be_visible()
     assert info()["objectLock"] == {"defaultRetention": None}
 
@@ -66,7 +66,7 @@ def test_a_vault_shows_its_former_days_and_the_keys_of_its_policy(page, node, cl
     page.get_by_role("dialog").get_by_role("button", name="Save").click()
     page.get_by_role("link", name="Access", exact=True).click()
     expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
-    page.goto(f"{node.url}/#/buckets/{info()['id']}/settings?page=protection")
+    page.goto(f"{node.url}/#/buckets/{info()['id']}/settings?page=advanced")
     expect(page.get_by_text("This bucket is a vault")).to_be_visible()
     expect(page.get_by_text("earlier setting of 9 days")).to_be_visible()
     page.goto(f"{node.url}/#/keys/{key}")
@@ -93,7 +93,7 @@ def test_presets(watched, node, client):
     page.get_by_role("button", name="Set up a vault").click()
     dialog.get_by_label("Days to keep").fill("14")
     picture(page, "vault")
-    dialog.get_by_role("button", name="Save").click()
+    confirm(dialog, "Save")
     expect(dialog).to_contain_text("shared-vault” is ready")
     dialog.get_by_role("button", name="Done").click()
     check_accessible(page)
@@ -110,7 +110,7 @@ def test_presets(watched, node, client):
     check_fits(page)
     page.get_by_role("link", name="Settings").last.click()
     page.get_by_role("link", name="Protection", exact=True).click()
-    expect(page.get_by_text("Lifecycle rule: Remove old versions 14 days after")).to_be_visible()
+    expect(page.get_by_text("under Access. Remove old versions 14 days after")).to_be_visible()
     page.goto(f"{node.url}/#/keys/{info()['presetKeys'][0]['accessKeyId']}")
     expect(page.get_by_text("is a vault key")).to_be_visible()
 
@@ -156,7 +156,7 @@ def test_a_vault_names_the_keys_that_it_does_not_limit(page, node, client):
     page.get_by_role("button", name="Set up a vault").click()
     expect(dialog).to_contain_text(warning)
     picture(page, "vault-other-key", full_page=False)
-    dialog.get_by_role("button", name="Save").click()
+    confirm(dialog, "Save")
     dialog.get_by_role("button", name="Done").click()
     expect(page.locator(".state-tags")).to_contain_text("Vault")
     expect(page.get_by_role("row", name="laptop-vault")).to_contain_text("Vault key")

@@ -84,7 +84,7 @@ def test_versions_and_lost_blocks(page, node):
     page.get_by_label("Select a.bin").check()
     page.get_by_role("button", name="Delete").click()
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("their versions remain")
+    expect(dialog).to_contain_text("They go to the bin")
     expect(dialog).not_to_contain_text("be undone")
     dialog.get_by_role("button", name="Delete").click()
     expect(page.get_by_text("1 file deleted")).to_be_visible()

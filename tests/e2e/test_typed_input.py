@@ -11,7 +11,6 @@ def test_a_capitalized_bucket_name_and_a_decimal_comma(page, node):
     page.get_by_role("button", name="New bucket").first.click()
     dialog = page.get_by_role("dialog")
     dialog.locator("[name=name]").fill("Typéd Documents\u00a0")
-    dialog.get_by_role("checkbox").first.uncheck()
     with page.expect_response("**/v2/CreateBucket") as created:
         dialog.locator("button.primary").click()
     bucket = created.value.json()

@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.browser import check_accessible, check_fits, picture
+from tests.e2e.browser import check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
 
 NAME = 'docs/<img src=x> "a" & b.txt'
@@ -49,8 +49,9 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
 
     url = create(node, s3, "papers")
     page.goto(f"{url}/settings?page=protection")
-    page.get_by_label("Keep old versions of files").check()
-    expect(page.get_by_text("There are no old versions.")).to_be_visible()
+    page.get_by_label("Keep deleted and replaced files").fill("")
+    press(page, "Save")
+    expect(page.get_by_text("Saved")).to_be_visible()
     for body in (b"draft", b"the final"):
         s3.put_object(Bucket="papers", Key=NAME, Body=body)
     for _ in range(2):
@@ -60,6 +61,7 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
     expect(page.get_by_role("heading", name="No files")).to_be_visible()
     page.get_by_role("link", name="Deleted files").click()
     expect(page.get_by_text(NAME)).to_be_visible()
+    expect(page.get_by_text("Kept until the bin is emptied")).to_be_visible()
     look(page, "deleted-files")
     press(page, "Restore")
     expect(page.get_by_text("1 file restored")).to_be_visible()
@@ -89,10 +91,14 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
     press(dialog, "Version history")
     expect(rows).to_have_count(4)
     press(rows.last, "Delete")
-    press(dialog, "Delete permanently")
+    look(page, "delete-version")
+    confirm(dialog, "Delete permanently")
     expect(rows).to_have_count(3)
     press(dialog, "Close")
+    limit_the_bin(page, s3, url)
 
+
+def limit_the_bin(page, s3, url):
     foreign = {
         "ID": "app",
         "Status": "Enabled",
@@ -100,15 +106,81 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
         "Expiration": {"Days": 9},
     }
     page.goto(f"{url}/settings?page=protection")
-    expect(page.get_by_text("1 old version takes up 9")).to_be_visible()
+    expect(page.get_by_text("and old versions 9")).to_be_visible()
     rules = {"Rules": [foreign]}
     s3.put_bucket_lifecycle_configuration(Bucket="papers", LifecycleConfiguration=rules)
-    press(page, "Expire old versions")
-    press(dialog, "Add")
+    page.get_by_label("Keep deleted and replaced files").fill("30")
+    expect(page.get_by_text("old versions that this affects: 1.")).to_be_visible()
+    look(page, "shorter-bin")
+    confirm(page, "Save")
     expect(page.get_by_text("begins with “log”. Only for files tagged “<b>=x”.")).to_be_visible()
     kept, added = s3.get_bucket_lifecycle_configuration(Bucket="papers")["Rules"]
     assert kept == foreign and added["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     look(page, "versioning")
+
+
+def test_the_period_of_the_bin_leaves_other_rules_and_actions(page, node, s3):
+    def old(days, **more):
+        return {"NoncurrentVersionExpiration": {"NoncurrentDays": days, **more}}
+
+    url, every = create(node, s3, "period"), {"Status": "Enabled", "Filter": {"Prefix": ""}}
+    own = every | {"ID": "own", "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 2}}
+    others = [
+        every | {"ID": "logs", "Filter": {"Prefix": "logs/"}} | old(1),
+        every | {"ID": "newest"} | old(2, NewerNoncurrentVersions=5),
+        every | {"ID": "off", "Status": "Disabled"} | old(3),
+    ]
+    rules = {"Rules": [own | old(10), *others]}
+    s3.put_bucket_lifecycle_configuration(Bucket="period", LifecycleConfiguration=rules)
+    page.goto(f"{url}/settings?page=protection")
+    for shown, typed, expected in (("10", "90", own | old(90)), ("90", "", own)):
+        expect(page.get_by_role("textbox")).to_have_value(shown)
+        expect(page.get_by_text("also applies")).to_have_count(2)
+        page.get_by_role("textbox").fill(typed)
+        press(page, "Save")
+        expect(page.get_by_text("Saved")).to_be_visible()
+        found = s3.get_bucket_lifecycle_configuration(Bucket="period")["Rules"]
+        assert found == [expected, *others]
+        page.reload()
+    assert s3.get_bucket_versioning(Bucket="period")["Status"] == "Enabled"
+
+
+def test_deleting_for_good_counts_the_files_and_needs_the_right_password(watched, node, s3):
+    def refused_with_a_wrong_password(button):
+        dialog.locator("[name=password]").fill("wrong")
+        press(dialog, button)
+        expect(dialog.get_by_role("alert")).to_contain_text("password")
+
+    (page, seen), url = watched, create(node, s3, "expiring")
+    seen.tolerated, dialog = ["403"], page.get_by_role("dialog")
+    for key in ("logs/a", "logs/b", "logo.png"):
+        s3.put_object(Bucket="expiring", Key=key, Body=b"1")
+    page.goto(f"{url}/files")
+    expect(page.get_by_text("No bin")).to_be_visible()
+    page.get_by_label("Select logo.png").check()
+    press(page, "Delete")
+    refused_with_a_wrong_password("Delete")
+    look(page, "delete-for-good")
+    assert s3.list_objects_v2(Bucket="expiring")["KeyCount"] == 3
+
+    page.goto(f"{url}/settings?page=advanced")
+    press(page, "Add a rule")
+    expect(dialog.get_by_role("textbox", name="Number of days")).to_have_value("")
+    expect(dialog.locator(":checked")).to_have_count(0)
+    for label in ("Old files", "One folder"):
+        dialog.get_by_label(label).check()
+    dialog.get_by_label("Name prefix").fill("logs/")
+    dialog.get_by_role("textbox", name="Number of days").fill("5")
+    look(page, "rule")
+    press(dialog, "Add")
+    expect(dialog).to_contain_text("this rule will delete: 2.")
+    refused_with_a_wrong_password("Add")
+    look(page, "rule-count")
+    assert not node.asked("GetBucketInfo?globalAlias=expiring").get("lifecycleRules")
+    confirm(dialog, "Add")
+    expect(dialog).to_have_count(0)
+    (rule,) = s3.get_bucket_lifecycle_configuration(Bucket="expiring")["Rules"]
+    assert (rule["Filter"], rule["Expiration"]) == ({"Prefix": "logs/"}, {"Days": 5})
 
 
 def test_emptying_says_what_stayed(page, node, s3):
@@ -118,11 +190,13 @@ def test_emptying_says_what_stayed(page, node, s3):
     page.goto(f"{url}/settings")
     press(page, "Empty this bucket")
     dialog = page.get_by_role("dialog")
-    dialog.get_by_role("textbox").fill("other")
-    press(dialog, "Delete everything")
+    dialog.get_by_label("to confirm").fill("other")
+    expect(dialog).to_contain_text("All files (2)")
+    look(page, "emptying-form")
+    confirm(dialog, "Delete everything")
     expect(dialog.get_by_role("alert")).to_be_visible()
     assert s3.list_objects_v2(Bucket="locked")["KeyCount"] == 2
-    dialog.get_by_role("textbox").fill("Locked ")
+    dialog.get_by_label("to confirm").fill("Locked ")
     press(dialog, "Delete everything")
     expect(dialog).to_contain_text("not empty: 1 version (1 byte) was kept")
     expect(dialog).to_contain_text(NAME)

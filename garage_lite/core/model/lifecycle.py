@@ -276,6 +276,22 @@ def noncurrent_days(document: LifecycleDocument | None, prefix: bytes) -> int | 
     return min(filter(None, (rule.get("noncurrent_days") for rule in rules)), default=None)
 
 
+def bin_days(document: LifecycleDocument | None, path: bytes, size: int) -> int | None:
+    """Return after how many days a rule can first remove a deleted file, or any file of a deleted
+    folder. The bin does not know tags, so a rule for tags is taken to apply."""
+    text, is_folder = path.decode("utf-8", "replace"), path.endswith(b"/")
+
+    def may_apply(rule: LifecycleRule) -> bool:
+        if not rule["enabled"] or "newer_noncurrent" in rule or size <= rule.get("larger_than", -1):
+            return False
+        if is_folder:
+            return _matches_key(rule, text) or rule.get("prefix", "").startswith(text)
+        return _matches_key(rule, text) and size < rule.get("smaller_than", size + 1)
+
+    rules = filter(may_apply, document["rules"] if document else ())
+    return min(filter(None, (rule.get("noncurrent_days") for rule in rules)), default=None)
+
+
 def expiry(
     rules: Sequence[LifecycleRule], version: VersionSummary, calendar: Calendar
 ) -> Expiry | None:

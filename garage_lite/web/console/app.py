@@ -70,6 +70,9 @@ _ADMIN_PREFIXES: Final = ("/v0/", "/v1/", "/v2/")
 _PASSWORD_HEADER: Final = "X-Garage-Lite-Password"
 """The header that carries the password. Its value is percent-encoded, because headers are limited
 to ASCII."""
+_CONFIRM_HEADER: Final = "X-Garage-Lite-Confirm"
+"""Has the password checked for any request. A dialog asks for it where a request that is usually
+harmless, such as UpdateBucket, would delete something."""
 _LANGUAGE_HEADER: Final = "X-Garage-Lite-Language"
 """The language of the page that asks. Without it, no response has translations."""
 _TRANSLATION_US: Final = 2_000_000
@@ -226,7 +229,8 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
         from garage_lite.web.console.handlers.member_operations import require_rule
 
         require_rule(None if route is not None else ctx.operation)
-    if ctx.operation is not None and ctx.operation.password:
+    is_confirmed = ctx.session is not None and _CONFIRM_HEADER in request.headers
+    if is_confirmed or (ctx.operation is not None and ctx.operation.password):
         await require_password(ctx, unquote(request.headers.get(_PASSWORD_HEADER, "")))
     if route is None:
         request[TRUSTED] = lambda name, parameters: _call_operation(ctx, name, parameters)

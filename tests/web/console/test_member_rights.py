@@ -15,6 +15,7 @@ from garage_lite.web.console.routes import MODULES
 from tests.e2e.browser import PASSWORD
 from tests.waiting import until
 from tests.web.console.reserved import ADMIN_OPERATIONS, ADMIN_ROUTES, PUBLIC_ROUTES
+from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 ROUTES = {f"{r.method}:{r.path}": r for module in MODULES for r in module.ROUTES}
@@ -26,7 +27,7 @@ PERSONAL = """
     GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
     GET:/api/search GET:/api/links DELETE:/api/links/{link}
     GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
-    GET:/api/drives POST:/api/drives GET:/api/drives/address
+    GET:/api/drives POST:/api/drives GET:/api/drives/address GET:/api/full-quotas
 """
 READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/targets POST:/links"""
@@ -195,7 +196,12 @@ def test_a_bucket_operation_works_only_on_the_members_own(home):
         for bucket, status in ((home.hidden, 403), (home.family, 403), (own, 200)):
             body = fields if operation.query else fields | {"bucketId": bucket}
             answer = home.ann.call(
-                operation.method, f"/v2/{name}", body, id=bucket, bucketId=bucket
+                operation.method,
+                f"/v2/{name}",
+                body,
+                id=bucket,
+                bucketId=bucket,
+                password=OWN_PASSWORD,
             )
             assert answer.status == status, (name, answer)
 

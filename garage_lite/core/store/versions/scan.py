@@ -38,7 +38,11 @@ async def page_after(
 
 
 async def measure(
-    listing: Listing, bucket: BucketId, start: VersionListMarker, is_deleted: bool
+    listing: Listing,
+    bucket: BucketId,
+    start: VersionListMarker,
+    is_deleted: bool,
+    prefix: bytes = b"",
 ) -> tuple[Usage, VersionListMarker | None, bool]:
     """Count the next versions. Return their totals, and where to continue unless that was all.
 
@@ -46,7 +50,7 @@ async def measure(
     """
     total = Usage()
     for _ in range(PAGES_MAX):
-        page = await page_after(listing, bucket, start)
+        page = await page_after(listing, bucket, start, prefix)
         counts: Counter[str] = Counter()
         for entry in page.entries:
             is_folder = entry.key.endswith(b"/")

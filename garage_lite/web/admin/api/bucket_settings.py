@@ -156,6 +156,8 @@ class GetBucketVersionUsageParameters(TypedDict):
 
     bucketId: str
     """The bucket's id"""
+    prefix: NotRequired[str]
+    """Counts only the keys that begin with this text"""
     after: NotRequired[str]
     """The value of `next` in the previous response"""
 

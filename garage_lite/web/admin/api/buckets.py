@@ -482,6 +482,8 @@ class CreateBucketRequest(TypedDict, total=False):
     """Global alias"""
     localAlias: CreateBucketLocalAlias | None
     """Alias that is local to one key"""
+    withBin: bool | None
+    """Garage Lite: enable versioning, and keep old versions for 30 days"""
 
 
 CreateBucketResponse = GetBucketInfoResponse

@@ -143,13 +143,19 @@ async def _add_identities(
                 shown.setdefault("identityKeys", []).append(key)
 
 
-@changes(ops.CreateBucket, password=False, members=MemberRule(Scope.NEW_BUCKET, ("globalAlias",)))
+@changes(
+    ops.CreateBucket,
+    password=False,
+    members=MemberRule(Scope.NEW_BUCKET, ("globalAlias", "withBin")),
+)
 async def create_bucket(
     context: AdminContext, request: CreateBucketRequest
 ) -> GetBucketInfoResponse:
     global_alias = request.get("globalAlias")
     local_alias = _local_alias(context, local) if (local := request.get("localAlias")) else None
-    made = await context.buckets.create(global_alias=global_alias, local_alias=local_alias)
+    made = await context.buckets.create(
+        global_alias=global_alias, local_alias=local_alias, with_bin=bool(request.get("withBin"))
+    )
     return await bucket_json(context, made)
 
 

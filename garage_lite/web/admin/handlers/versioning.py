@@ -65,12 +65,13 @@ async def get_usage(
     bucket = existing_bucket(context, request["bucketId"])
     start, state = parse_cursor(request.get("after"), "d?")
     listing = Listing(context.storage.tables, context.file_index)
-    is_first = not request.get("after")
-    found = await indexed_usage(listing, bucket.id, [b""], build=False) if is_first else None
+    prefix = request.get("prefix", "").encode(errors="replace")
+    is_whole = not (prefix or request.get("after"))
+    found = await indexed_usage(listing, bucket.id, [b""], build=False) if is_whole else None
     if found is not None and found[1]:
         usage, marker, is_deleted = found[0], None, False
     else:
-        usage, marker, is_deleted = await measure(listing, bucket.id, start, bool(state))
+        usage, marker, is_deleted = await measure(listing, bucket.id, start, bool(state), prefix)
     return {
         "currentObjects": usage.objects,
         "oldVersions": usage.old_versions,
@@ -84,7 +85,7 @@ async def get_usage(
 
 @changes(
     ops.EmptyBucket,
-    password=False,
+    password=True,
     audit_batches=True,
     members=MemberRule(
         Scope.BUCKET,
@@ -97,6 +98,12 @@ async def get_usage(
 async def empty_bucket(context: AdminContext, request: EmptyBucketRequest) -> EmptyBucketResponse:
     bucket = existing_bucket(context, request["bucketId"])
     return await empty_some(context, bucket, request.get("after"), "all")
+
+
+def emptying_start(context: AdminContext) -> str:
+    """Return the cursor with which to begin in any bucket, for a confirmation that is given now."""
+    given = context.storage.tables.timestamps.confirmation()
+    return format_cursor(START, f"{Phase.UPLOADS}-{given.created_ms}-{given.created_clock}")
 
 
 async def empty_some(

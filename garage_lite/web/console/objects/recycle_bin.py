@@ -6,12 +6,18 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.model.lifecycle import bin_days
 from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.versions.deleted import DeletedPosition
-from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion
-from garage_lite.web.admin.handlers.versioning import empty_some, format_cursor, parse_cursor
+from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion, Row
+from garage_lite.web.admin.handlers.versioning import (
+    empty_some,
+    emptying_start,
+    format_cursor,
+    parse_cursor,
+)
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.objects.request import (
@@ -48,12 +54,17 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
     except ValueError as error:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
     stretch = await files.bin(view, after_rank, parse_position(query.get("from")))
+
+    def expiry(row: Row) -> dict[str, int | None]:
+        days = bin_days(files.bucket.lifecycle.value, row.path, row.size)
+        return {"expires": days and ctx.node.s3.calendar.after(row.deletion.first_ms, days)}
+
     return as_json(
         {
-            "entries": [_as_json(each) for each in stretch.rows],
+            "entries": [_as_json(each) | expiry(each.row) for each in stretch.rows],
             "limit": ROWS_MAX,
             "found": stretch.found,
-            "parts": [_part_json(each) for each in stretch.parts],
+            "parts": [_part_json(each) | expiry(each.row) for each in stretch.parts],
             "unfinished": stretch.unfinished and stretch.unfinished.decode("utf-8", "replace"),
             "read": stretch.read,
             "next": format_position(stretch.next),
@@ -63,13 +74,16 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
 
 async def empty(ctx: RequestContext) -> web.StreamResponse:
     """Like EmptyBucket, for the deleted files and with `history` for all old versions. It needs the
-    `password`, so that neither a key nor a browser that is left open can do it."""
+    `password`, so that neither a key nor a browser that is left open can do it. The first
+    response's `start` is the `after` for further buckets under the same confirmation."""
     bucket, fields = (await requested_files(ctx)).bucket, await ctx.json()
     if ctx.is_member and not ctx.node.s3.catalog.identity(ctx.account_id).may_empty_bin(bucket):
         raise not_yours()
     await require_password(ctx, str(fields.get("password", "")))
-    after, is_all = str(fields.get("after") or ""), bool(fields.get("history"))
-    return as_json(await empty_some(ctx.node.admin, bucket, after, "history" if is_all else "bin"))
+    admin, is_all = ctx.node.admin, bool(fields.get("history"))
+    after = str(fields.get("after") or emptying_start(admin))
+    done = await empty_some(admin, bucket, after, "history" if is_all else "bin")
+    return as_json({**done, "start": after})
 
 
 def _as_json(ranked: RankedRow) -> dict[str, Any]:

@@ -50,7 +50,8 @@ export async function request(path, { method, query = {}, body, signal, password
     init.headers["Content-Type"] = "application/json";
     init.body = JSON.stringify(body);
   }
-  if (password !== undefined) init.headers["X-Garage-Lite-Password"] = encodeURIComponent(password);
+  if (password !== undefined)
+    Object.assign(init.headers, { "X-Garage-Lite-Password": encodeURIComponent(password), "X-Garage-Lite-Confirm": "1" });
   let response;
   try {
     response = await fetch(address, init);

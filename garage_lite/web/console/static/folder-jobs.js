@@ -23,8 +23,8 @@ export async function previewJob(bucket, fields) {
 }
 
 /** Start a job and return it. Throws if the node refuses. */
-export const startJob = async (bucket, fields) =>
-  (await request(`/api/objects/${bucket}/jobs`, { body: fields })).job;
+export const startJob = async (bucket, { password, ...fields }) =>
+  (await request(`/api/objects/${bucket}/jobs`, { body: fields, password })).job;
 
 export const cancelJob = (job) => request(`/api/jobs/${job.id}/cancel`, { body: {} });
 

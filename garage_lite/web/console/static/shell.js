@@ -1,5 +1,5 @@
 // The application shell: the navigation, and the panel that the route selects.
-import { errorText, read, useQuery } from "./api.js";
+import { errorText, read, request, useQuery } from "./api.js";
 import { PANELS } from "./panels.js";
 import { Icon } from "./parts/icon.js";
 import { lazy, withTexts } from "./parts/lazy.js";
@@ -44,18 +44,36 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1">${user.offline && html`<${OfflineBanner} ...${offlineState()} />`}
-        ${name === "buckets" && names.includes("overview") && !user.offline && html`<${Attention} />`}
+        ${name === "buckets" && !user.offline && html`<${Attention} />`}
         <${Page} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} Panel=${PANELS[name].Panel} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
     </div>`;
 }
 
-/** The console opens on the files, so these say when the overview has a problem to show. */
+const DISMISSED = "no backup dismissed";
+
+/** Return the text and the route of the most urgent warning for this user, if there is one. */
+async function fetchWarning(signal) {
+  if (!user.administrator) {
+    const { own, shared } = await request("/api/full-quotas", { signal });
+    return own ? ["shell.own_quota", "buckets", "space"] : shared && ["shell.shared_quota"];
+  }
+  const { troubles, safety } = await read("ListClusterTroubles", {}, { signal });
+  if (!safety.writable || troubles.some(({ kind }) => kind !== "quota_full")) return ["shell.problem", "overview"];
+  if (troubles.length) return ["shell.quota", "overview"];
+  const { lastGood, destinations } = await read("GetBackupStatus", {}, { signal });
+  if (lastGood && destinations.length) return localStorage.removeItem(DISMISSED);
+  return !localStorage.getItem(DISMISSED) && [lastGood ? "shell.backup_off" : "shell.no_backup", "settings"];
+}
+
+/** The console opens on the files, so these say when something is not protected. */
 function Attention() {
-  const { data } = useQuery((signal) => read("ListClusterTroubles", {}, { signal }), [], 60);
-  if (!data || (!data.troubles.length && data.safety.writable)) return null;
-  const link = html`<a class="button small" href=${to("overview")}>${t("shell.see_problem")}</a>`;
-  return html`<div class="page banner"><${Notice} kind="warn" action=${link}>${t("shell.problem")}<//></div>`;
+  const { data, reload } = useQuery(fetchWarning, [], 30);
+  const [text, ...route] = data || [];
+  const dismiss = () => reload(localStorage.setItem(DISMISSED, "yes"));
+  const actions = html`<div class="row"><a href=${to(...route)}>${t("shell.see_problem")}</a>
+    ${route[0] === "settings" && html`<button class="button small quiet" onClick=${dismiss}>${t("shell.dismiss")}</button>`}</div>`;
+  return text && html`<div class="page banner"><${Notice} kind="warn" action=${route[0] && actions}>${t(text)}<//></div>`;
 }
 
 /** Load the list of jobs on files once there is one. */

@@ -107,6 +107,42 @@ def test_what_is_written_or_deleted_after_the_confirmation_stays(tmp_path, exten
         assert [one["key"] for each in parts for one in each["keptExamples"]] == ["new"]
 
 
+def test_one_confirmation_covers_further_bins_only_as_they_were(node):
+    (ida, first), (joe, second) = with_space(node, "ida"), with_space(node, "joe")
+    store(joe, second, "before", deleted=True)
+    start = empty(ida, first).json["start"]
+    store(joe, second, "after", deleted=True)
+    assert empty(joe, second, after=start, history=True).json["kept"] == 1
+    assert [len(versions(joe, second, key)) for key in ("before", "after")] == [0, 2]
+
+
+def test_the_bin_says_when_each_file_goes(node):
+    def rule(days, where, status="Enabled", **more):
+        action = {"NoncurrentDays": days, **more}
+        return {"Status": status, "Filter": where, "NoncurrentVersionExpiration": action}
+
+    def days_left():
+        rows, day = amy.ask("GET", f"/api/objects/{bucket}/bin")["entries"], 86_400_000
+        return {
+            row["key"].split()[1]: row["expires"] and row["expires"] / day - row["first"] // day - 1
+            for row in rows
+        }
+
+    amy, bucket = with_space(node, "amy")
+    store(amy, bucket, "a", "log", "trip/1", "trip/tmp/2", deleted=True)
+    store(amy, bucket, "large", body=bytes(100), deleted=True)
+    assert days_left() == dict.fromkeys(["a", "log", "trip/", "large"], 30)
+    rules = [
+        rule(1, {}, "Disabled"),
+        rule(2, {}, NewerNoncurrentVersions=1),
+        rule(3, {"Prefix": "trip/tmp/"}),
+        rule(4, {"And": {"Prefix": "l", "ObjectSizeLessThan": 50}}),
+        rule(5, {"ObjectSizeGreaterThan": 50}),
+    ]
+    node.asked(f"UpdateBucket?id={bucket}", {"lifecycleRules": rules})
+    assert days_left() == {"a": None, "log": 4, "trip/": 3, "large": 5}
+
+
 def test_it_needs_the_password_and_wrong_ones_are_limited_and_audited(node):
     _, bucket = with_space(node, "bob")
     bob, admin = Visitor(node, "127.0.0.9"), Visitor(node)

@@ -5,7 +5,7 @@ import { lazy, withTexts } from "../parts/lazy.js";
 import { matching, PagedList, readAll, SearchBox, sortedBy } from "../parts/list.js";
 import { ProgressBar, QueryResult, Spinner } from "../parts/status.js";
 import { Title } from "../parts/title.js";
-import { go, to } from "../router.js";
+import { to } from "../router.js";
 import { bytes, number, t } from "../texts.js";
 import { isReadOnly, user } from "../user.js";
 import { html, useEffect, useState } from "../view.js";
@@ -14,9 +14,9 @@ import { AccountQuota, StateTags } from "./bucket/state.js";
 
 const Bucket = lazy(() => import("./bucket/bucket.js"), "Bucket", Spinner);
 const Create = lazy(() => withTexts(import("./bucket/create.js")), "Create");
-const NewKey = lazy(() => withTexts(import("../parts/key.js")), "NewKey");
 const Results = lazy(() => withTexts(import("./bucket/search-all.js")), "Results");
 const ShareLinks = lazy(() => withTexts(import("./bucket/share-links.js")), "ShareLinks");
+const Space = lazy(() => withTexts(import("./bucket/versions/space.js")), "Space");
 const TransferPage = lazy(() => withTexts(import("./transfer/page.js")), "TransferPage");
 
 const SECONDS = 15;
@@ -27,6 +27,7 @@ const mayTransfer = () => user.administrator && !isReadOnly();
 
 export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && mayTransfer()) return html`<${TransferPage} />`;
+  if (parts[0] === "space") return html`<${Space} />`;
   if (parts[0] === "links") return html`<${Title}>${t("shell.buckets")}<//><${ShareLinks} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`
@@ -36,7 +37,6 @@ export function Panel({ parts, query }) {
 function Buckets({ query }) {
   const result = useQuery(fetchBuckets, [], SECONDS);
   const [creating, setCreating] = useState(false);
-  const [made, setMade] = useState(null);
   const { data: { account: own, createsBuckets } = user } = useQuery(
     async () => (user.administrator ? user : request("/api/session")),
     [],
@@ -47,6 +47,7 @@ function Buckets({ query }) {
     html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
   return html`
     <header class="spread"><${Title}>${t("shell.buckets")}<//><div class="row">
+      <a class="button" href=${to("buckets", "space")}>${t("space.title")}</a>
       ${!isReadOnly() && html`<a class="button" href=${to("buckets", "links")}>${t("links.title")}</a>`}
       ${mayTransfer() && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
     <${QueryResult} result=${result}>${(buckets) =>
@@ -54,8 +55,7 @@ function Buckets({ query }) {
         ? html`<${SearchAll} buckets=${buckets} query=${query} />`
         : html`<div class="card empty"><h2>${t(create ? "buckets.none" : "files.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
     ${!user.administrator && own.quota !== null && html`<p class="soft">${t("people.used", { size: own.usedBytes === null ? "?" : bytes(own.usedBytes), limit: bytes(own.quota) })}</p>`}
-    ${creating && html`<${Create} close=${() => setCreating(false)} done=${setMade} />`}
-    ${made && html`<${NewKey} made=${made.key} bucket=${made.name} close=${() => go("buckets", made.id, "files")} />`}`;
+    ${creating && html`<${Create} close=${() => setCreating(false)} />`}`;
 }
 
 const namesOf = (bucket) => [titleOf(bucket), ...bucket.globalAliases].join(" ");

@@ -23,7 +23,15 @@ export function Dialog({ title, close, wide, children }) {
 export const FormDialog = ({ title, wide, ...form }) => html`
   <${Dialog} title=${title} close=${form.close} wide=${wide}><${Form} ...${form} done=${form.close} /><//>`;
 
-export function Form({ close, submit, done, action, danger, children }) {
+/** A button that opens a FormDialog. `label` is also the default of its title and of its action. */
+export function DialogButton({ label, kind = "", disabled, ...form }) {
+  const [open, setOpen] = useState(false);
+  return html`<button class="button ${kind}" disabled=${disabled} onClick=${() => setOpen(true)}>${label}</button>
+    ${open && html`<${FormDialog} title=${label} action=${label} ...${form} close=${() => setOpen(false)} />`}`;
+}
+
+/** The form can't be sent while it `waits`. */
+export function Form({ close, submit, done, action, danger, waits, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
   const sent = async (event) => {
@@ -35,16 +43,16 @@ export function Form({ close, submit, done, action, danger, children }) {
       done?.();
     } catch (failed) {
       setError(failed);
-      setBusy(false);
     }
+    setBusy(false);
   };
   return html`
     <form class="stack" onSubmit=${sent}>
       ${children}
       ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
       <div class="actions">
-        <button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-        <button class="button primary ${danger ? "danger" : ""}" disabled=${busy}>${action}</button>
+        ${close && html`<button type="button" class="button" onClick=${close}>${t("cancel")}</button>`}
+        <button class="button primary ${danger ? "danger" : ""}" disabled=${busy || waits}>${action}</button>
       </div>
     </form>`;
 }

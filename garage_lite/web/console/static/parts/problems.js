@@ -8,7 +8,10 @@ import { bytes, dateTime, hasText, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
 import { FormDialog, Password } from "./dialog.js";
 import { Icon } from "./icon.js";
+import { lazy } from "./lazy.js";
 import { Notice } from "./status.js";
+
+const SpaceSummary = lazy(() => import("../panels/bucket/versions/space.js"), "SpaceSummary");
 
 const part = ({ turn }) => (turn === "ended" ? "ended" : "text");
 
@@ -65,17 +68,20 @@ function Problem({ problem, reload }) {
       ${hasReason && html`<p class="small-text">${serverText(detail.reason)}</p>`}
       <p>${textOf(problem, "safe")} ${t("trouble.since", { when: dateTime(problem.since) })}</p>
       ${detail.objects?.length > 0 && html`<${LostFiles} names=${detail.objects} total=${detail.objectCount} />`}
+      ${problem.actions.some(({ page }) => page === "buckets/space") && html`<${SpaceSummary} detail=${detail} />`}
       ${recommended && html`<ul class="names">${item(recommended)}</ul>`}
       ${others.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${others.map(item)}</ul></details>`}
       ${remedy && html`<${RemedyDialog} problem=${problem} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
+
+const LINKS = { "nodes/missing": "do.see_files", "settings/disks": "do.see_disks", "buckets/space": "space.title" };
 
 function Remedy({ action, choose }) {
   const route = action.page?.split("/");
   return html`
     <li><span>${t(`action.${action.name}`, { by: action.by })}
       ${action.refusal && html`<br /><span class="soft small-text">${t("trouble.not_now", { why: t(`refusal.${action.refusal}`) })}</span>`}</span>
-      ${route ? html`<a class="button small" href=${to(...route)}>${route[1] === "missing" ? t("do.see_files") : route[1] === "disks" ? t("do.see_disks") : t("do.open", { page: t(`shell.${route[0]}`) })}</a>`
+      ${route ? html`<a class="button small" href=${to(...route)}>${t(LINKS[route.slice(0, 2).join("/")] ?? "do.open", { page: t(`shell.${route[0]}`) })}</a>`
         : action.calls.length > 0 && html`<button class="button small" onClick=${choose}>${t(`do.${action.name}`)}</button>`}</li>`;
 }
 
@@ -101,8 +107,9 @@ function RemedyDialog({ problem, action, close, reload }) {
       <p>${textOf(problem, "text", problem.detail)}</p>
       <p>${t(`action.${action.name}`, { by: action.by })}</p>
       ${problem.detail.keptBytes > 0 && html`<p>${t("loss.kept", { size: bytes(problem.detail.keptBytes) })}</p>`}
+      ${problem.detail.objects?.length > 0 && html`<${LostFiles} names=${problem.detail.objects} total=${problem.detail.objectCount} />`}
       ${action.isFinal && html`<p><strong>${t("trouble.final")}</strong></p>`}
-      ${action.calls.length === 1 && needPassword?.includes(action.calls[0].operation) && html`<${Password} />`}<//>`;
+      ${action.calls.length === 1 && (action.isFinal || needPassword?.includes(action.calls[0].operation)) && html`<${Password} />`}<//>`;
 }
 
 /** The most recent events of all nodes. */

@@ -63,16 +63,16 @@ export function Quota({ account, update }) {
   const [open, setOpen] = useState(false);
   const { createBucket, quota } = account;
   const submit = ({ creates, size }) =>
-    update({ createBucket: Boolean(creates), quota: fromGigabytes(size, quota) });
+    update({ createBucket: Boolean(creates), ...(size ? { quota: fromGigabytes(size, quota) } : { noQuota: true }) });
   return html`<section class="card spread"><div class="grow"><h2>${t("people.own")}</h2>
       <p class="hint">${t(createBucket ? "people.creates" : "people.creates_not")} ${quota !== null && quotaText(account)}</p></div>
     <button class="button" onClick=${() => setOpen(true)}>${t("people.set_quota")}</button>
     ${
       open &&
       html`<${FormDialog} title=${t("people.own")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
-      <label class="check"><input type="checkbox" name="creates" defaultChecked=${createBucket || quota === null} /><span>${t("people.creates")}</span></label>
-      <${Field} label=${t("people.quota")} hint=${t("people.quota_hint")} name="size" type="number" min="0" max="1000000" step="any" required
-        defaultValue=${quota === null ? "" : toGigabytes(quota)} /><//>`
+      <label class="check"><input type="checkbox" name="creates" defaultChecked=${createBucket} /><span>${t("people.creates")}</span></label>
+      <${Field} label=${t("people.quota")} hint=${t("people.quota_hint")} name="size" type="number" min="0" max="1000000" step="any"
+        placeholder=${t("buckets.unlimited")} defaultValue=${quota === null ? "" : toGigabytes(quota)} /><//>`
     }</section>`;
 }
 

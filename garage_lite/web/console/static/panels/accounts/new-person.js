@@ -8,8 +8,6 @@ import { bucketName } from "../../typed.js";
 import { html, useState } from "../../view.js";
 import { OwnPassword } from "./account.js";
 
-const QUOTA_GB = 50;
-
 /** Return a valid bucket name. The letters of some names have no place in one. */
 function suggestedBucket(person) {
   const words = bucketName(person.replaceAll(".", " ")).match(/[a-z0-9]+/g) ?? [];
@@ -24,7 +22,7 @@ export function NewPerson({ close, done }) {
   const submit = async ({ space, size, permanentDelete, password }) => {
     const fields = { name: person, administrator };
     if (hasSpace && !administrator) {
-      fields.quota = fromGigabytes(size, null);
+      if (size) fields.quota = fromGigabytes(size, null);
       fields.space = {
         globalAlias: bucketName(space),
         permanentDelete: permanentDeleteFrom(permanentDelete),
@@ -46,8 +44,8 @@ export function NewPerson({ close, done }) {
       html`<${Field} label=${t("keys.grant_bucket")} name="space" required autocapitalize="none" autocomplete="off"
         spellcheck=${false} value=${typedBucket ?? (person && suggestedBucket(person))}
         onInput=${(event) => setTypedBucket(event.target.value)} />
-      <${Field} label=${t("people.quota")} name="size" type="number" min="0" max="1000000" step="any" required
-        defaultValue=${QUOTA_GB} />
+      <${Field} label=${t("people.quota")} name="size" type="number" min="0" max="1000000" step="any"
+        placeholder=${t("buckets.unlimited")} />
       <${PermanentDelete} />`
     }
     <${OwnPassword} /><//>`;

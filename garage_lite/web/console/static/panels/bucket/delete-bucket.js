@@ -1,11 +1,18 @@
 // Deletes an empty bucket after the user has confirmed by typing its name.
 import { change } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
 import { bytes, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { isNameOf, nameOf } from "./name.js";
+import { nameOf } from "./name.js";
+
+export const NameField = ({ bucket }) => html`<${Field} label=${t("remove.type", { name: nameOf(bucket) })}
+  name="again" required autocomplete="off" autocapitalize="none" />`;
+
+export function checkName(bucket, { again }) {
+  if (again.trim().toLowerCase() !== nameOf(bucket).toLowerCase()) throw new Error(t("remove.other_name"));
+}
 
 function hint(bucket) {
   if (bucket.objects) return t("emptying.has_files", { n: bucket.objects });
@@ -17,9 +24,9 @@ function hint(bucket) {
 export function DeleteBucket({ bucket }) {
   const [confirming, setConfirming] = useState(false);
   const name = nameOf(bucket);
-  const submit = async ({ again: typedName }) => {
-    if (!isNameOf(bucket, typedName)) throw new Error(t("remove.other_name"));
-    await change("DeleteBucket", undefined, { id: bucket.id });
+  const submit = async (typed) => {
+    checkName(bucket, typed);
+    await change("DeleteBucket", undefined, { id: bucket.id }, typed.password);
     toast(t("remove.done", { name }));
     go("buckets");
   };
@@ -28,6 +35,6 @@ export function DeleteBucket({ bucket }) {
       <p class="hint">${hint(bucket)}</p></div>
       <div class="actions"><button class="button danger" disabled=${bucket.objects > 0} onClick=${() => setConfirming(true)}>${t("remove.title")}</button></div>
       ${confirming && html`<${FormDialog} title=${t("remove.sure", { name })} action=${t("delete")} danger close=${() => setConfirming(false)} submit=${submit}>
-        <${Field} label=${t("remove.type", { name })} name="again" required autocomplete="off" autocapitalize="none" /><//>`}
+        <${NameField} bucket=${bucket} /><${Password} autofocus=${false} /><//>`}
     </section>`;
 }

@@ -1,12 +1,12 @@
 // The dialog that deletes files and whole folders. The node counts them and does the work.
 import { useQuery } from "../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../folder-jobs.js";
-import { Dialog } from "../../parts/dialog.js";
+import { Dialog, Form, Password } from "../../parts/dialog.js";
 import { doneText, FolderJob, Problems } from "../../parts/folder-job.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 import { Named } from "./browser/move-preview.js";
 
 const NAMES_SHOWN = 6;
@@ -16,20 +16,13 @@ const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspe
 export function DeleteDialog({ bucket, names, everything, close, changed }) {
   const fields = { kind: "delete", keys: names, everything };
   const preview = useQuery(() => previewJob(bucket.id, fields), []);
-  const [error, setError] = useState(null);
-  const [busy, setBusy] = useState(false);
   const { job, start } = useFolderJob((ended) => {
     changed();
     if (!isClean(ended)) return;
     toast(doneText(ended));
     close();
   });
-  const run = async () => {
-    setBusy(true);
-    setError(null);
-    await start(bucket.id, fields).catch(setError);
-    setBusy(false);
-  };
+  const submit = ({ password }) => start(bucket.id, { ...fields, password });
   const title = t("deleting.title");
   if (job)
     return html`<${Dialog} title=${title} close=${close}><${FolderJob} job=${job} close=${close} /><//>`;
@@ -44,15 +37,14 @@ export function DeleteDialog({ bucket, names, everything, close, changed }) {
     .map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`);
   return html`
     <${Dialog} title=${title} close=${close}>
+    <${Form} action=${t("delete")} danger waits=${!(preview.data || preview.error)} close=${close} submit=${submit}>
       <p>${what.filter(Boolean).join(" ")} ${t(CONSEQUENCES[bucket.versioning] ?? "deleting.forever")}</p>
       ${listed.length > 0 && html`<ul class="names">${listed}</ul>`}
       ${names.length > NAMES_SHOWN && html`<p class="soft">${t("uploads.more", { n: names.length - NAMES_SHOWN })}</p>`}
       ${preview.data && html`<${Found} ...${preview.data} hasFolders=${Boolean(folders || everything)} />`}
-      <${ErrorNotice} error=${error ?? preview.error} />
-      <div class="actions"><button class="button" autofocus onClick=${close}>${t("cancel")}</button>
-        <button class="button primary danger" disabled=${busy || !(preview.data || preview.error)}
-          onClick=${run}>${t("delete")}</button></div>
-    <//>`;
+      <${ErrorNotice} error=${preview.error} />
+      ${bucket.versioning !== "Enabled" && html`<${Password} />`}
+    <//><//>`;
 }
 
 function Found({ hasFolders, complete, files, stays, ...found }) {

@@ -1,13 +1,16 @@
 // A bucket's lifecycle rules, which expire files and old versions and abort incomplete uploads.
 // Every rule is described in full, also one that only an S3 client can create.
 import { change, read } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Dialog, Field, Form, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
+import { Options, Scope } from "../../parts/options.js";
+import { QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, locale, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { useUsage } from "./versions/usage.js";
 
-const ACTIONS = {
+export const ACTIONS = {
   objects: (Days) => ({ Expiration: { Days } }),
   versions: (NoncurrentDays) => ({ NoncurrentVersionExpiration: { NoncurrentDays }, Expiration: { ExpiredObjectDeleteMarker: true } }),
   unfinished: (DaysAfterInitiation) => ({ AbortIncompleteMultipartUpload: { DaysAfterInitiation } }),
@@ -16,12 +19,20 @@ const TEXTS = { objects: "lifecycle.objects", versions: "rules.versions", unfini
 
 const utcDate = (when) => new Date(when).toLocaleDateString(locale(), { dateStyle: "medium", timeZone: "UTC" });
 
+export const filterOf = (rule) => rule.Filter?.And ?? rule.Filter ?? {};
+
+export const newRule = (actions, Prefix = "") =>
+  ({ ID: `console-${Date.now().toString(36)}`, Status: "Enabled", Filter: { Prefix }, ...actions });
+
+export const affectedText = (kind, { currentObjects, oldVersions }) =>
+  t(`rules.affects_${kind}`, { n: kind === "objects" ? currentObjects : oldVersions });
+
 /** Describe a rule in words: what it does, and then to which files. */
 export function describeRule(rule) {
   const { Days: days, Date: date, ExpiredObjectDeleteMarker: markers } = rule.Expiration ?? {};
   const { NoncurrentDays: old, NewerNoncurrentVersions: kept } = rule.NoncurrentVersionExpiration ?? {};
   const uploads = rule.AbortIncompleteMultipartUpload?.DaysAfterInitiation;
-  const filter = rule.Filter?.And ?? rule.Filter ?? {};
+  const filter = filterOf(rule);
   const { Prefix: prefix, ObjectSizeGreaterThan: above, ObjectSizeLessThan: below } = filter;
   return [
     days && t("lifecycle.expire", { n: days }),
@@ -38,9 +49,9 @@ export function describeRule(rule) {
 }
 
 /** Change the rules as they are now, so that one which an application has just added is kept. */
-async function editRules(id, edit) {
+export async function editRules(id, edit, password) {
   const { lifecycleRules = [] } = await read("GetBucketInfo", { id });
-  await change("UpdateBucket", { lifecycleRules: edit(lifecycleRules) }, { id });
+  await change("UpdateBucket", { lifecycleRules: edit(lifecycleRules) }, { id }, password);
 }
 
 export function Lifecycle({ bucket, reload }) {
@@ -59,21 +70,28 @@ export function Lifecycle({ bucket, reload }) {
     </section>`;
 }
 
-export function AddRuleDialog({ bucket, reload, close, first = "objects" }) {
-  const [kind, setKind] = useState(first);
-  const submit = async ({ days, prefix = "" }) => {
-    const rule = { ID: `console-${Date.now().toString(36)}`, Status: "Enabled", Filter: { Prefix: prefix }, ...ACTIONS[kind](Number(days)) };
-    await editRules(bucket.id, (now) => [...now, rule]);
-    await reload();
+/** Nothing is preselected. A rule that deletes files or versions has a second step, which counts them. */
+function AddRuleDialog({ bucket, reload, close }) {
+  const [draft, setDraft] = useState(null);
+  const add = (rule, password) => editRules(bucket.id, (now) => [...now, rule], password).then(reload).then(close);
+  const submit = ({ kind, days, prefix }) => {
+    const rule = newRule(ACTIONS[kind](Number(days)), prefix);
+    return kind === "unfinished" ? add(rule) : setDraft({ kind, rule });
   };
-  const kinds = Object.keys(ACTIONS).filter((each) => each !== "versions" || bucket.versioning);
-  return html`
-    <${FormDialog} title=${t("lifecycle.add")} action=${t("add")} close=${close} submit=${submit}>
-      <fieldset class="choices"><legend class="hidden-text">${t("lifecycle.what")}</legend>
-        ${kinds.map((each) => html`<label key=${each} class="choice">
-          <input type="radio" name="kind" value=${each} checked=${kind === each} onChange=${() => setKind(each)} />
-          <span><strong>${t(TEXTS[each])}</strong><span class="hint">${t(`${TEXTS[each]}_hint`)}</span></span></label>`)}</fieldset>
-      <${Field} label=${t("lifecycle.days")} name="days" type="number" min="1" step="1" defaultValue=${kind === "unfinished" ? 7 : 30} required />
-      ${kind !== "unfinished" && html`<${Field} label=${t("lifecycle.prefix")} hint=${t("lifecycle.prefix_hint")} name="prefix" placeholder="logs/" />`}
-    <//>`;
+  const kinds = Object.entries(TEXTS).filter(([kind]) => kind !== "versions" || bucket.versioning);
+  const options = Object.fromEntries(kinds.map(([kind, text]) => [kind, [t(text), t(`${text}_hint`)]]));
+  const form = html`<${Form} action=${t("add")} close=${close} submit=${submit}>
+    <${Options} legend=${t("lifecycle.what")} name="kind" options=${options} /><${Scope} />
+    <${Field} label=${t("lifecycle.days")} name="days" type="number" min="1" step="1" required /><//>`;
+  return html`<${Dialog} title=${t("lifecycle.add")} close=${close}>
+    ${draft ? html`<${ConfirmRule} ...${{ ...draft, bucket, add, close }} />` : form}<//>`;
+}
+
+function ConfirmRule({ bucket, kind, rule, add, close }) {
+  const usage = useUsage([bucket], rule.Filter.Prefix);
+  const submit = ({ password }) => add(rule, password);
+  return html`<${Form} action=${t("add")} danger waits=${!usage.data} close=${close} submit=${submit}>
+    <p>${describeRule(rule)}</p>
+    <${QueryResult} result=${usage}>${(counts) => html`<strong>${affectedText(kind, counts)}</strong>`}<//>
+    <${Password} /><//>`;
 }

@@ -18,6 +18,3 @@ export const bucketOptions = (buckets) =>
 
 /** Return the display name of a bucket in an access key's list of buckets. */
 export const keyBucketName = (bucket) => commonName(bucket) ?? bucket.localAliases[0] ?? bucket.id.slice(0, 8);
-
-/** Return whether the user has typed the bucket's name, apart from letter case and outer blanks. */
-export const isNameOf = (bucket, typed) => typed.trim().toLowerCase() === nameOf(bucket).toLowerCase();

@@ -1,6 +1,7 @@
 // A bucket's Object Lock: enabling it, the default retention of new versions, and the maximum.
 import { change } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Options } from "../../parts/options.js";
 import { Notice } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -22,11 +23,9 @@ function describeMaximum({ maxRetentionDays: days, vault }) {
 
 /** Radio buttons for the retention mode. Compliance mode must be confirmed before the form is sent. */
 export function ModeChoice({ mode, setMode, modes = MODES }) {
-  return html`
-    <fieldset class="stack tight"><legend>${t("lock.mode")}</legend>
-      ${modes.map((each) => html`<label key=${each} class="choice">
-        <input type="radio" name="mode" value=${each} checked=${mode === each} onChange=${() => setMode(each)} />
-        <span><strong>${t(`lock.${each.toLowerCase()}`)}</strong><span class="hint">${t(`lock.${each.toLowerCase()}_hint`)}</span></span></label>`)}</fieldset>
+  const texts = (each) => ["", "_hint"].map((part) => t(`lock.${each.toLowerCase()}${part}`));
+  const options = Object.fromEntries(modes.map((each) => [each, texts(each)]));
+  return html`<${Options} legend=${t("lock.mode")} name="mode" options=${options} value=${mode} setValue=${setMode} />
     ${mode === "COMPLIANCE" && html`
       <${Notice} kind="warn">${t("lock.compliance_warning")}<//>
       <label class="check"><input type="checkbox" required /><span>${t("lock.compliance_confirm")}</span></label>`}`;
@@ -40,9 +39,9 @@ export function ObjectLock({ bucket, reload }) {
     await change("SetBucketMaxRetention", { bucketId: bucket.id, ...(days ? { days: Number(days) } : { remove: true }) });
     await reload();
   };
-  const submit = async ({ mode, count, unit }) => {
+  const submit = async ({ mode, count, unit, password }) => {
     const wanted = mode === "NONE" ? { removeDefaultRetention: true } : { defaultRetention: { mode, [unit]: Number(count) } };
-    await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted });
+    await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted }, undefined, password);
     await reload();
   };
   return html`
@@ -72,6 +71,6 @@ function LockDialog({ lock, vault, close, submit }) {
         <${Field} label=${t("lock.unit")} name="unit">${(attributes) => html`
           <select ...${attributes} value=${unit} onChange=${(event) => setUnit(event.target.value)}>
             ${["days", "years"].map((each) => html`<option key=${each} value=${each}>${t(`lock.${each}`)}</option>`)}</select>`}<//>
-      </div>`}
+      </div>`}<${Password} autofocus=${false} />
     <//>`;
 }

@@ -1,18 +1,20 @@
 // The access presets of a bucket: keys that are limited to a prefix, and the vault.
 import { change } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, describePolicyAccess, describePreset } from "../../parts/key.js";
 import { Choice } from "../../parts/list.js";
 import { PermanentDelete } from "../../parts/permanent-delete.js";
-import { Notice, Tag } from "../../parts/status.js";
+import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { namesOf } from "../settings/backup/summary.js";
+import { affectedText } from "./lifecycle.js";
 import { nameOf } from "./name.js";
 import { ModeChoice } from "./object-lock.js";
+import { useUsage } from "./versions/usage.js";
 
 const VAULT_DAYS = 30;
 
@@ -98,11 +100,12 @@ function PrefixDialog({ bucket, keys, close, done }) {
 
 function VaultDialog({ bucket, keys, close, done }) {
   const before = bucket.objectLock?.defaultRetention;
+  const usage = useUsage(bucket.versioning ? [bucket] : []);
   const current = bucket.presetKeys?.find((grant) => grant.access === "vault");
   const [chosen, setChosen] = useState(current?.accessKeyId ?? "");
   const [mode, setMode] = useState(before?.mode ?? "GOVERNANCE");
-  const submit = async ({ days, key }) => {
-    const made = await change("CreateVault", { globalAlias: bucket.globalAliases[0], days: Number(days), mode, accessKeyId: key || null });
+  const submit = async ({ days, key, password }) => {
+    const made = await change("CreateVault", { globalAlias: bucket.globalAliases[0], days: Number(days), mode, accessKeyId: key || null }, undefined, password);
     await done(made.key);
   };
   return html`
@@ -113,5 +116,7 @@ function VaultDialog({ bucket, keys, close, done }) {
       <${ModeChoice} mode=${mode} setMode=${setMode} />
       <${KeyChoice} keys=${keys} chosen=${chosen} setChosen=${setChosen} offerNew=${!current} />
       <${OtherKeys} bucket=${bucket} chosen=${chosen} />
+      <${QueryResult} result=${usage}>${(counts) => counts.oldVersions > 0 && affectedText("versions", counts)}<//>
+      <${Password} autofocus=${false} />
     <//>`;
 }

@@ -22,11 +22,8 @@ function PurgeForm({ bucketId, reload }) {
     event.preventDefault();
     preview(new FormData(event.target).get("purge-after"), null);
   };
-  // What any key writes after the preview has not been seen by the owner, and stays.
-  const purge = async ({ password }) => {
-    const scope = job.accessKeyId ? { accessKeyId: job.accessKeyId } : { allKeys: true, before: job.startedAt };
-    setStarted(await change("PurgeBucketWrites", { bucketId, after: job.after, ...scope }, undefined, password));
-  };
+  const purge = ({ password }) =>
+    change("PurgeBucketWrites", { bucketId, after: job.after, accessKeyId: job.accessKeyId }, undefined, password).then(setStarted);
   const previewed = job?.preview && job.state === "finished";
   const total = job && job.versions.objects + job.deleteMarkers.objects + job.uploads.objects;
   return html`
@@ -40,7 +37,7 @@ function PurgeForm({ bucketId, reload }) {
       <${Tally} text="purge.versions" tally=${job.versions} />
       <${Tally} text="purge.markers" tally=${job.deleteMarkers} />
       <${Tally} text="purge.uploads" tally=${job.uploads} /><//>`}
-    ${previewed && (total ? html`<div class="actions"><button class="button primary danger"
+    ${previewed && (total ? job.accessKeyId && html`<div class="actions"><button class="button primary danger"
       onClick=${() => setConfirming(true)}>${t("purge.start")}</button></div>` : html`<p>${t("purge.nothing")}</p>`)}
     ${confirming && html`<${FormDialog} title=${t("purge.title")} close=${() => setConfirming(false)} submit=${purge} action=${t("purge.confirm")} danger>
       <p>${job && scopeText(job)}</p><p>${t("purge.sure")}</p><${Password} /><//>`}`;
@@ -55,8 +52,8 @@ function Writers({ job, choose }) {
   });
   const chosen = job.accessKeyId && job.writers.find((one) => one.accessKeyId === job.accessKeyId);
   return html`
-    <${Choice} label=${t("purge.key")} name="purge-key" value=${job.accessKeyId ?? ""} setValue=${choose} before=${[{ value: "", text: t("purge.all_keys") }]}
+    <${Choice} label=${t("purge.key")} name="purge-key" value=${job.accessKeyId ?? ""} setValue=${choose} before=${[{ value: "", text: t("purge.choose_key") }]}
       options=${job.writers.filter((one) => one.accessKeyId).map((one) => ({ value: one.accessKeyId, text: label(one) }))} />
     ${chosen && chosen.name !== null && html`<p class="notice warn">${t("purge.still_valid")}</p>`}
-    ${chosen && job.writers.some((one) => !one.accessKeyId) && html`<p class="notice">${t("purge.unrecorded")}</p>`}`;
+    ${job.writers.some((one) => !one.accessKeyId) && html`<p class="notice">${t("purge.unrecorded")}</p>`}`;
 }

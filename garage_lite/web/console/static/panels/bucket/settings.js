@@ -15,16 +15,16 @@ import { Quotas } from "./quotas.js";
 import { Purge } from "./purge.js";
 import { Restore } from "./restore.js";
 import { EmptyBucket } from "./versions/empty.js";
-import { Versioning } from "./versions/versioning.js";
+import { Suspend, Versioning } from "./versions/versioning.js";
 
 const PAGES = {
-  general: [Aliases, Quotas, EmptyBucket, DeleteBucket],
-  protection: [Versioning, Lifecycle, ObjectLock, Encryption],
-  recovery: [Restore, Purge],
+  general: [Aliases, Quotas, Encryption, EmptyBucket, DeleteBucket],
+  protection: [Versioning],
+  recovery: [Restore],
   applications: [Cors, Notifications, Compatibility],
-  advanced: [Policy, PublicAccess],
+  advanced: [Lifecycle, Suspend, ObjectLock, Policy, PublicAccess, Purge],
 };
-const MEMBER_PAGES = { general: [Aliases, EmptyBucket, DeleteBucket], protection: [Versioning, Lifecycle], applications: [Cors] };
+const MEMBER_PAGES = { general: [Aliases, EmptyBucket, DeleteBucket], protection: [Versioning], applications: [Cors], advanced: [Lifecycle, Suspend] };
 
 export function Tab({ bucket, query, reload }) {
   const pages = bucket.member ? MEMBER_PAGES : PAGES;

@@ -29,6 +29,7 @@ export function StateTags({ bucket, isBrief }) {
         : !(isBrief && exposure === "private") &&
           html`<${Tag} kind=${exposure === "private" ? "" : "warn"}>${t(`exposure.tag_${exposure}`)}<//>`
     }
+    ${!bucket.versioning && html`<${Tag} kind="warn">${t("exposure.tag_no_bin")}<//>`}
     ${bucket.websiteConflicts && html`<${Tag} kind="bad">${t("website.conflict_tag")}<//>`}
     ${others.filter(Boolean).map((text) => html`<${Tag} key=${text} kind="good">${text}<//>`)}</span>`;
 }

@@ -1,6 +1,6 @@
 // Starts an import in two steps: the source with its credentials, and then its buckets.
 import { change, errorText } from "../../api.js";
-import { Dialog, Field } from "../../parts/dialog.js";
+import { Dialog, Field, Password } from "../../parts/dialog.js";
 import { PagedList } from "../../parts/list.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -30,7 +30,7 @@ export function ImportDialog({ close, started }) {
     // Without names, the import also takes the keys that have no bucket.
     const buckets = source.isListed && chosen.length === source.buckets.length ? [] : chosen;
     const options = { versions: form.has("versions"), overwrite: form.has("overwrite"), ignoreEtags: form.has("ignoreEtags") };
-    await started(await change("StartImport", { ...source.access, buckets, ...options }));
+    await started(await change("StartImport", { ...source.access, buckets, ...options }, undefined, form.get("password") ?? undefined));
     close();
   };
   const back = () => {
@@ -62,6 +62,7 @@ function SourceFields() {
 
 function Choices({ buckets }) {
   const [chosen, setChosen] = useState(new Set(buckets));
+  const [replaces, setReplaces] = useState(false);
   const toggle = (name) => setChosen((now) => new Set(now.has(name) ? [...now].filter((each) => each !== name) : [...now, name]));
   const isAll = chosen.size === buckets.length;
   return html`<fieldset class="stack tight"><legend>${t("shell.buckets")}</legend>
@@ -73,7 +74,8 @@ function Choices({ buckets }) {
       <input type="hidden" name="buckets" value=${JSON.stringify(buckets.filter((name) => chosen.has(name)))} /></fieldset>
     <fieldset class="stack tight"><legend>${t("transfer.options")}</legend>
       <${Check} label=${t("transfer.versions")} hint=${t("transfer.versions_hint")} name="versions" />
-      <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite" />
+      <${Check} label=${t("transfer.overwrite")} hint=${t("transfer.overwrite_hint")} name="overwrite"
+        onChange=${({ target }) => setReplaces(target.checked)} />${replaces && html`<${Password} label=${t("people.own_password")} />`}
       <${Check} label=${t("transfer.ignore_etags")} hint=${t("transfer.ignore_etags_hint")} name="ignoreEtags" /></fieldset>
     <p class="hint">${t("transfer.settings_hint")}</p>`;
 }

@@ -1,10 +1,10 @@
 // Adds a mirror, or changes the one in `mirror`.
 import { change, useQuery } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Choice, readAll } from "../../parts/list.js";
 import { ErrorNotice } from "../../parts/status.js";
 import { duration, t } from "../../texts.js";
-import { html } from "../../view.js";
+import { html, useState } from "../../view.js";
 import { bucketOptions } from "../bucket/name.js";
 import { BandwidthFields, bandwidthOf, Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
 
@@ -13,10 +13,11 @@ const INTERVALS = [300, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];
 
 export function MirrorDialog({ mirror, close, reload }) {
   const interval = mirror?.intervalSeconds ?? HOUR;
+  const [deletes, setDeletes] = useState(false);
   const submit = async (fields) => {
     const settings = { intervalSeconds: Number(fields.interval), delete: Boolean(fields.delete), ...bandwidthOf(fields), ...accessOf(fields, mirror) };
-    if (mirror) await change("UpdateMirror", { ...settings, name: mirror.name });
-    else await change("CreateMirror", { ...settings, bucketId: fields.bucketId, name: fields.name.trim(), url: destinationOf(fields) });
+    if (mirror) await change("UpdateMirror", { ...settings, name: mirror.name }, undefined, fields.password);
+    else await change("CreateMirror", { ...settings, bucketId: fields.bucketId, name: fields.name.trim(), url: destinationOf(fields) }, undefined, fields.password);
     await reload();
   };
   return html`<${FormDialog} title=${mirror ? t("transfer.mirror_change", { name: mirror.name }) : t("transfer.mirror_new")} action=${t("save")} close=${close} submit=${submit}>
@@ -26,7 +27,8 @@ export function MirrorDialog({ mirror, close, reload }) {
     <${Field} label=${t("transfer.interval")} name="interval">${(attributes) => html`<select ...${attributes}>
       ${[...new Set([...INTERVALS, interval])].sort((a, b) => a - b).map((seconds) => html`
         <option key=${seconds} value=${seconds} selected=${seconds === interval}>${duration(seconds)}</option>`)}</select>`}<//>
-    <${Check} label=${t("transfer.delete")} hint=${t("transfer.delete_hint")} name="delete" defaultChecked=${mirror?.delete} />
+    <${Check} label=${t("transfer.delete")} hint=${t("transfer.delete_hint")} name="delete" defaultChecked=${mirror?.delete}
+      onChange=${({ target }) => setDeletes(target.checked)} />${deletes && html`<${Password} label=${t("people.own_password")} />`}
     <${BandwidthFields} bandwidth=${mirror?.bandwidth} />
     ${!mirror && html`<${Field} label=${t("transfer.name")} hint=${t("transfer.name_hint")} name="name" maxlength="63" ...${VERBATIM} />`}
     <${ConnectionFields} /><//>`;

@@ -5,7 +5,7 @@ import { More, SearchBox } from "../../../parts/list.js";
 import { Notice, Spinner, Tag } from "../../../parts/status.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, t } from "../../../texts.js";
-import { isReadOnly, mayWriteBelow } from "../../../user.js";
+import { mayWriteBelow } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
 import { isFolder } from "../browser/folder.js";
 import { ListingError } from "../browser/given.js";
@@ -108,7 +108,7 @@ function Head({ bucket, reload, scope: { folder, search, deletion } }) {
   return html`
     <div class="spread bin-head">
       <div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
-      ${!isReadOnly() && bucket.member?.emptiesBin !== false && html`<${Empty} texts="bin" ...${{ bucket, reload }} />`}
+      <${Empty} buckets=${[bucket]} reload=${reload} />
       <a class="button" href=${to("buckets", bucket.id, "files", { at: folder })}>
         <${Icon} name="back" />${t("versions.back")}</a></div>
     <form class="files-head" onSubmit=${submit}>
@@ -133,6 +133,12 @@ function detailsOf({ key, cause, first, last, files, size, isCounting }) {
   return [count, !isCounting && bytes(size), when].filter(Boolean).join(" · ");
 }
 
+/** A rule may name a later year than a Date can hold. */
+function expiryOf({ expires }, { objectLock }) {
+  if (!expires || expires > 8e15) return t("bin.stays");
+  return t(objectLock ? "bin.until_unlocked" : "bin.until", { when: dateTime(expires) });
+}
+
 function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory }) {
   const { path, deletion } = rowOf(row.key);
   const name = labelOf(path, folder);
@@ -151,7 +157,7 @@ function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory 
         ${label}</p>`
       }
         <p class="soft small-text">${row.cause === "move" && html`<${Tag}>${t("bin.moved_tag")}<//> `}
-          ${detailsOf(row)}</p></div></div>
+          ${detailsOf(row)} · ${expiryOf(row, bucket)}</p></div></div>
     <div class="row">
       ${
         !isFolder(path) &&

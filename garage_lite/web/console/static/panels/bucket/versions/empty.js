@@ -1,94 +1,94 @@
-// Empties a bucket or its bin after a confirmation, and reports what was deleted and what stayed.
+// Empties a bucket or some bins after a confirmation, and reports what was deleted and what stayed.
 import { change, request } from "../../../api.js";
-import { Dialog, Field, Password } from "../../../parts/dialog.js";
-import { ErrorNotice, Notice, ProgressBar } from "../../../parts/status.js";
+import { Dialog, Form, Password } from "../../../parts/dialog.js";
+import { Options } from "../../../parts/options.js";
+import { ErrorNotice, Notice, ProgressBar, QueryResult } from "../../../parts/status.js";
 import { bytes, number, sanitizeName, serverText, t } from "../../../texts.js";
+import { isReadOnly } from "../../../user.js";
 import { html, useEffect, useRef, useState } from "../../../view.js";
-import { isNameOf, nameOf } from "../name.js";
+import { namesOf } from "../../settings/backup/summary.js";
+import { checkName, NameField } from "../delete-bucket.js";
+import { titleOf } from "../name.js";
+import { sumOf, useUsage } from "./usage.js";
 
 const EXAMPLES_MAX = 10;
-const COUNTS = { versions: 0, bytes: 0, deleteMarkers: 0, uploads: 0, kept: 0, keptBytes: 0 };
+const COUNTS = ["versions", "bytes", "deleteMarkers", "uploads", "kept", "keptBytes"];
 
-export const EmptyBucket = (props) => html`
+export const EmptyBucket = ({ bucket, reload }) => html`
   <section class="card stack"><div><h2>${t("emptying.title")}</h2><p class="hint">${t("emptying.hint")}</p></div>
-    <div class="actions"><${Empty} ...${props} texts="emptying" /></div></section>`;
+    <div class="actions"><${Empty} buckets=${[bucket]} reload=${reload} texts="emptying" /></div></section>`;
 
-/** `texts` is "emptying" or "bin". */
-export function Empty(props) {
-  const [open, setOpen] = useState(false);
-  return html`<button class="button danger" onClick=${() => setOpen(true)}>${t(`${props.texts}.title`)}</button>
-    ${open && html`<${EmptyDialog} ...${props} close=${() => setOpen(false)} />`}`;
+/** `texts` is "bin", or "emptying" for all files of one bucket. */
+export function Empty({ buckets, reload, texts = "bin", label = t(`${texts}.title`) }) {
+  const [chosen, choose] = useState(null);
+  const own = buckets.filter(({ member }) => !isReadOnly() && member?.emptiesBin !== false);
+  return html`${own.length > 0 && html`<button class="button danger" onClick=${() => choose(own)}>${label}</button>`}
+    ${chosen && html`<${EmptyDialog} buckets=${chosen} ...${{ texts, reload }} close=${() => choose(null)} />`}`;
 }
 
-function EmptyDialog({ bucket, texts, reload, close }) {
-  const isBin = texts === "bin";
-  const name = nameOf(bucket);
+/** Send the next request and return the new total. All buckets share the `start` of the first. */
+async function step(total) {
+  const { typed, left, next, start } = total;
+  const [bucketId, password, after] = [left[0].id, typed.password, next ?? start];
+  const body = { password, after, history: typed.extent === "history" };
+  const part = await (typed.extent
+    ? request(`/api/objects/${bucketId}/bin/empty`, { body })
+    : change("EmptyBucket", { bucketId, after }, undefined, password));
+  const keptExamples = [...total.keptExamples, ...part.keptExamples].slice(0, EXAMPLES_MAX);
+  const position = { start: start ?? part.start, left: left.slice(part.next ? 0 : 1) };
+  return { ...part, ...sumOf([total, part], COUNTS), ...position, typed, keptExamples };
+}
+
+function EmptyDialog({ buckets, texts, reload, close }) {
+  const usage = useUsage(buckets);
   const [report, setReport] = useState(null);
-  const [error, setError] = useState(null);
   const stopped = useRef(false);
   const stop = () => (stopped.current = true);
-  const sizeBefore = useRef(bucket.bytes);
   useEffect(() => stop, []);
   const run = async (total) => {
-    setError(null);
-    stopped.current = false;
-    try {
-      do {
-        setReport({ ...total, running: true });
-        const body = { ...total.typed, bucketId: bucket.id, after: total.next };
-        const part = await (isBin ? request(`/api/objects/${bucket.id}/bin/empty`, { body }) : change("EmptyBucket", body));
-        const sums = Object.fromEntries(
-          Object.keys(COUNTS).map((each) => [each, total[each] + part[each]]),
-        );
-        total = {
-          ...total,
-          ...part,
-          ...sums,
-          finished: !part.next,
-          keptExamples: [...total.keptExamples, ...part.keptExamples].slice(0, EXAMPLES_MAX),
-        };
-      } while (total.next && !stopped.current);
-    } catch (failed) {
-      setError(failed);
-      if (!total.next) return setReport(null);
+    while (total.left.length && !stopped.current && !total.error) {
+      setReport({ ...total, running: true });
+      total = await step(total).catch((error) => ({ ...total, error }));
     }
     await reload();
-    setReport({ ...total, running: false });
+    stopped.current = false;
+    setReport(total);
   };
-  const submit = (event) => {
-    event.preventDefault();
-    const { again, ...typed } = Object.fromEntries(new FormData(event.target));
-    if (isBin || isNameOf(bucket, again)) run({ ...COUNTS, typed, keptExamples: [] });
-    else setError(new Error(t("remove.other_name")));
+  const submit = async (typed) => {
+    if (!typed.extent) checkName(buckets[0], typed);
+    await run(await step({ typed, left: buckets, keptExamples: [] }));
   };
-  return html`
-    <${Dialog} title=${t(`${texts}.sure`, { name })} close=${close}>${
-      report
-        ? html`
-      <${Report} texts=${texts} report=${report} size=${sizeBefore.current} />
-      <${ErrorNotice} error=${error} />
-      <div class="actions">${
-        report.running
-          ? html`<button key="stop" class="button" onClick=${stop}>${t("emptying.stop")}</button>`
-          : html`${!report.finished && html`<button class="button danger" onClick=${() => run(report)}>${t("emptying.resume")}</button>`}
-          <button class="button" onClick=${close}>${t("close")}</button>`
-      }</div>`
-        : html`
-      <form class="stack" onSubmit=${submit}>
-        <p>${t(`${texts}.warning`, { size: bytes(bucket.bytes + bucket.unfinishedMultipartUploadBytes) })}</p>
-        ${bucket.objectLock && html`<${Notice}>${t("emptying.locks")}<//>`}
-        ${isBin ? html`<label class="check"><input type="checkbox" name="history" />${t("bin.history")}</label><${Password} />`
-          : html`<${Field} label=${t("remove.type", { name })} name="again" required autofocus autocomplete="off" autocapitalize="none" />`}
-        <${ErrorNotice} error=${error} />
-        <div class="actions"><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-          <button class="button primary danger">${t(`${texts}.confirm`)}</button></div></form>`
-    }
-    <//>`;
+  const button = (text, press) => html`<button key=${text} class="button" onClick=${press}>${t(text)}</button>`;
+  const outcome = () => html`
+    <${Report} texts=${texts} report=${report} size=${usage.data[texts === "bin" ? "oldBytes" : "bytes"]} />
+    <${ErrorNotice} error=${report.error} />
+    <div class="actions">
+      ${!report.running && report.left.length > 0 && button("emptying.resume", () => run({ ...report, error: null }))}
+      ${report.running ? button("emptying.stop", stop) : button("close", close)}</div>`;
+  const form = () => html`<${Form} action=${t(`${texts}.confirm`)} danger waits=${!usage.data} ...${{ close, submit }}>
+    <${QueryResult} result=${usage}>${(counts) => (texts === "bin" ? extents(counts) : all(counts, buckets[0]))}<//>
+    ${buckets.some(({ objectLock }) => objectLock) && html`<${Notice}>${t("emptying.locks")}<//>`}
+    <${Password} autofocus=${false} /><//>`;
+  const name = namesOf(buckets.map((each) => ({ name: titleOf(each) })));
+  return html`<${Dialog} title=${t(`${texts}.sure`, { name })} close=${close}>${report ? outcome() : form()}<//>`;
 }
 
-function outcomeOf({ running, finished, empty, kept, keptBytes }, texts) {
+function extents({ deletedFiles: n, deletedBytes, oldVersions, oldBytes }) {
+  const options = {
+    bin: [t("bin.only_deleted"), t("bin.only_deleted_hint", { n, size: bytes(deletedBytes) })],
+    history: [t("bin.history"), t("bin.history_hint", { n, old: oldVersions - n, size: bytes(oldBytes) })],
+  };
+  return html`<${Options} legend=${t("bin.warning")} name="extent" options=${options} />`;
+}
+
+function all({ currentObjects: n, oldVersions: old }, bucket) {
+  const size = bytes(bucket.bytes + (bucket.unfinishedMultipartUploadBytes ?? 0));
+  return html`<p>${t("emptying.warning", { n, old, size })}</p><${NameField} bucket=${bucket} />`;
+}
+
+function outcomeOf({ running, left, empty, kept, keptBytes }, texts) {
   if (running) return ["", t(`${texts}.running`)];
-  if (!finished) return ["warn", t("emptying.stopped")];
+  if (left.length) return ["warn", t("emptying.stopped")];
   if (kept) return ["warn", t(`${texts}.kept`, { n: kept, size: bytes(keptBytes) })];
   return empty || texts === "bin" ? ["good", t(`${texts}.done`)] : ["warn", t("emptying.written")];
 }

@@ -1,7 +1,7 @@
 // The versions of one file. Each can be downloaded, restored or deleted permanently.
 import { request, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
-import { Dialog } from "../../../parts/dialog.js";
+import { Dialog, Form, Password } from "../../../parts/dialog.js";
 import { ErrorNotice, Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { bytes, locale, sanitizeName, t } from "../../../texts.js";
 import { deletesVersions, mayWrite } from "../../../user.js";
@@ -43,10 +43,10 @@ export function HistoryDialog({ bucket, name, close, changed }) {
   const result = useQuery(() => readPage(path, name, after ?? {}), [name, after]);
   const [doomed, setDoomed] = useState(null);
   const [outcome, setOutcome] = useState({});
-  const act = async (action, { key, version, modified }, done) => {
+  const act = async (action, { key, version, modified }, done, password) => {
     setOutcome({});
     try {
-      const response = await request(`${path}/${action}`, { body: { key, version, modified } });
+      const response = await request(`${path}/${action}`, { body: { key, version, modified }, password });
       setOutcome(response.restored === false ? { error: new Error(t("bin.no_longer", { n: 1 })) } : { done });
       changed();
     } catch (error) {
@@ -75,10 +75,10 @@ export function HistoryDialog({ bucket, name, close, changed }) {
       run=${() => restore(one)}>${t("versions.restore")}<//>`
     }
     ${deletesVersions(bucket, name) && html`<button class="button small quiet danger" onClick=${() => setDoomed(one.version)}>${t("delete")}</button>`}</div>`;
-  const confirmation = (one) => html`<div class="stack tight">
+  const confirmation = (one) => html`<${Form} action=${t("versions.remove")} danger close=${() => setDoomed(null)}
+    submit=${({ password }) => act("versions/delete", one, t("versions.removed"), password)}>
     <p role="alert">${t(one.marker ? "versions.sure_marker" : "versions.sure")} ${one.latest && t("versions.sure_latest")}</p>
-    <div class="row"><button class="button small" onClick=${() => setDoomed(null)}>${t("cancel")}</button>
-      <${AsyncButton} class="button small primary danger" run=${() => act("versions/delete", one, t("versions.removed"))}>${t("versions.remove")}<//></div></div>`;
+    <${Password} /><//>`;
   return html`
     <${Dialog} title=${t("versions.history")} close=${close} wide>
       <p class="mono">${sanitizeName(name)}</p>

@@ -20,7 +20,8 @@ function joined(rows) {
     const path = commonFolder(rowOf(before.key).path, rowOf(row.key).path);
     const key = `${cause}-${before.first}-${last} ${path}`;
     const [files, size] = [before.files + row.files, before.size + row.size];
-    result[result.length - 1] = { ...before, key, last, rank, files, size };
+    const expires = Math.min(before.expires ?? Infinity, row.expires ?? Infinity);
+    result[result.length - 1] = { ...before, key, last, rank, files, size, expires };
   }
   return result;
 }

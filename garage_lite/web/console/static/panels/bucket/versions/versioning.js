@@ -1,95 +1,74 @@
-// A bucket's versioning: the switch, the space that old versions take, and when they expire.
-import { change, read } from "../../../api.js";
-import { ErrorNotice } from "../../../parts/status.js";
-import { to } from "../../../router.js";
-import { bytes, t } from "../../../texts.js";
-import { html, useEffect, useRef, useState } from "../../../view.js";
-import { AddRuleDialog, describeRule } from "../lifecycle.js";
+// How long a bucket keeps deleted and replaced files, and suspending that.
+import { change } from "../../../api.js";
+import { DialogButton, Form, Password } from "../../../parts/dialog.js";
+import { Notice, QueryResult } from "../../../parts/status.js";
+import { toast } from "../../../parts/toasts.js";
+import { t } from "../../../texts.js";
+import { NumberInput } from "../../../typed.js";
+import { html, useState } from "../../../view.js";
+import { ACTIONS, affectedText, describeRule, editRules, filterOf, newRule } from "../lifecycle.js";
+import { usageText, useUsage } from "./usage.js";
 
-const NOTHING = { oldVersions: 0, oldBytes: 0, deletedFiles: 0, deletedBytes: 0 };
+const oldOf = (rule) => rule.Status === "Enabled" && rule.NoncurrentVersionExpiration;
+const expires = ({ Status, Expiration }) =>
+  Status === "Enabled" && (Expiration?.Days || Expiration?.Date);
+/** The setting stands for the rules that remove every old version of every file. */
+const isBinRule = (rule) =>
+  oldOf(rule) &&
+  !oldOf(rule).NewerNoncurrentVersions &&
+  Object.values(filterOf(rule)).every((each) => each === "");
+const daysOf = (rules) =>
+  Math.min(...rules.filter(isBinRule).map((rule) => oldOf(rule).NoncurrentDays));
+
+/** Return the rules with another number of days, which may be Infinity. All else in them stays. */
+function withDays(rules, days) {
+  const period = days < Infinity ? { NoncurrentDays: days } : undefined;
+  if (period && !rules.some(isBinRule)) return [...rules, newRule(ACTIONS.versions(days))];
+  return rules
+    .map((rule) => (isBinRule(rule) ? { ...rule, NoncurrentVersionExpiration: period } : rule))
+    .filter(
+      (rule) =>
+        rule.Expiration || rule.NoncurrentVersionExpiration || rule.AbortIncompleteMultipartUpload,
+    );
+}
 
 export function Versioning({ bucket, reload }) {
-  const [wanted, setWanted] = useState(null);
-  const [error, setError] = useState(null);
-  const set = async (enabled) => {
-    setWanted(enabled);
-    setError(null);
-    await change("SetBucketVersioning", { bucketId: bucket.id, enabled }).catch((failed) =>
-      setError({ failed, enabled }),
-    );
-    await reload();
-    setWanted(null);
+  const { id, versioning, vault, lifecycleRules: rules = [] } = bucket;
+  const [days, setDays] = useState(daysOf(rules) === Infinity && !versioning ? 30 : daysOf(rules));
+  const [shown] = useState(days < Infinity ? days : "");
+  const usage = useUsage(versioning ? [bucket] : []);
+  const shortens = (now) => versioning && days < daysOf(now);
+  const submit = async ({ password }) => {
+    const edit = (now) => {
+      if (shortens(now) && !password) throw new Error(t("versions.changed"));
+      return withDays(now, days);
+    };
+    await editRules(id, edit, password).finally(reload);
+    if (versioning !== "Enabled")
+      await change("SetBucketVersioning", { bucketId: id, enabled: true }).then(reload);
+    toast(t("saved"));
   };
-  const state = bucket.objectLock ? "locked" : (bucket.versioning ?? "off").toLowerCase();
-  return html`
-    <section class="card stack"><h2>${t("versions.title")}</h2>
-      <label class="check"><input type="checkbox" checked=${wanted ?? bucket.versioning === "Enabled"}
-          disabled=${wanted !== null || Boolean(bucket.objectLock)} onChange=${(event) => set(event.target.checked)} />
-        <span><strong>${t("versions.keep")}</strong><br />
-          <span class="hint">${t(`versions.is_${state}`)}</span></span></label>
-      <${ErrorNotice} error=${error?.failed} reload=${() => set(error.enabled)} />
-      ${bucket.versioning && html`<${Usage} bucket=${bucket} /><${Expiry} bucket=${bucket} reload=${reload} />`}
-    </section>`;
+  const danger = shortens(rules);
+  const form = html`<${Form} action=${t("save")} danger=${danger} waits=${danger && !usage.data} submit=${submit}>
+    <label class="row">${t("versions.keep_for")}<${NumberInput} class="days" name="days" min="1" step="1"
+      defaultValue=${shown} onValue=${(value) => setDays(value || Infinity)} />${t("versions.days")}</label>
+    <p class="hint">${danger && usage.data ? affectedText("versions", usage.data) : t("versions.days_hint")}</p>
+    ${danger && html`<${Password} autofocus=${false} />`}<//>`;
+  const warn = (text) => html`<${Notice} kind="warn">${text}<//>`;
+  const others = rules.filter((rule) => expires(rule) || (oldOf(rule) && !isBinRule(rule)));
+  return html`<section class="card stack"><h2>${t("versions.keep")}</h2>
+    ${versioning !== "Enabled" && warn(t(versioning ? "versions.is_suspended" : "versions.is_off"))}
+    <${QueryResult} result=${usage}>${(counts) => usageText({ ...counts, bytes: bucket.bytes ?? 0 })}<//>
+    ${vault ? html`<p>${t("versions.is_vault")} ${rules.filter(isBinRule).map(describeRule)}</p>` : form}
+    ${others.map((rule) => warn(t("versions.rule", { rule: describeRule(rule) })))}</section>`;
 }
 
-function Usage({ bucket }) {
-  const [state, setState] = useState({ ...NOTHING, busy: true });
-  const latestRequest = useRef(0);
-  const count = async (total) => {
-    const requestId = ++latestRequest.current;
-    try {
-      do {
-        const part = await read("GetBucketVersionUsage", {
-          bucketId: bucket.id,
-          after: total.next,
-        });
-        if (requestId !== latestRequest.current) return;
-        total = {
-          ...Object.fromEntries(
-            Object.keys(NOTHING).map((name) => [name, total[name] + part[name]]),
-          ),
-          next: part.next,
-        };
-        setState({ ...total, busy: Boolean(part.next) });
-      } while (total.next);
-    } catch (error) {
-      if (requestId === latestRequest.current) setState({ ...total, error });
-    }
-  };
-  useEffect(
-    () => () => {
-      latestRequest.current += 1;
-    },
-    [],
-  );
-  // A count that has not reached the end is not restarted, or a busy bucket's would never finish.
-  useEffect(() => {
-    if (!state.next || !bucket.bytes) count(NOTHING);
-  }, [bucket.bytes]);
-  const values = { n: state.oldVersions, size: bytes(state.oldBytes) };
-  if (state.error)
-    return html`<${ErrorNotice} error=${state.error} reload=${() => count(state)} />`;
-  if (state.busy) return html`<p class="soft">${t("versions.counting", values)}</p>`;
-  const bin = { n: state.deletedFiles, size: bytes(state.deletedBytes) };
-  return html`<p>${state.oldVersions ? t("versions.usage", values) : t("versions.no_usage")}</p>
-    ${bin.n > 0 && html`<p>${t("versions.bin_usage", bin)}</p>`}`;
-}
-
-function Expiry({ bucket, reload }) {
-  const [adding, setAdding] = useState(false);
-  const rules = (bucket.lifecycleRules ?? []).filter(
-    (rule) => rule.Status === "Enabled" && rule.NoncurrentVersionExpiration,
-  );
-  const describe = ({ Filter, NoncurrentVersionExpiration }) =>
-    describeRule({ Filter, NoncurrentVersionExpiration });
-  const line = (rule) =>
-    html`<p key=${rule.ID}>${t("versions.rule", { rule: describe(rule) })}</p>`;
-  const add = html`<button class="button" onClick=${() => setAdding(true)}>${t("versions.expire")}</button>`;
-  const close = () => setAdding(false);
-  return html`
-    ${rules.length ? rules.map(line) : html`<p>${t("versions.no_rule")}</p>`}
-    <div class="actions">
-      <a class="button" href=${to("buckets", bucket.id, "deleted")}>${t("versions.show_deleted")}</a>
-      ${!rules.length && add}</div>
-    ${adding && html`<${AddRuleDialog} bucket=${bucket} reload=${reload} first="versions" close=${close} />`}`;
+export function Suspend({ bucket: { id: bucketId, versioning, objectLock }, reload }) {
+  if (versioning !== "Enabled" || objectLock) return null;
+  const submit = ({ password }) =>
+    change("SetBucketVersioning", { bucketId, enabled: false }, {}, password).then(reload);
+  const hint = () => html`<p class="hint">${t("versions.suspend_hint")}</p>`;
+  return html`<section class="card stack"><div><h2>${t("versions.title")}</h2>${hint()}</div><div class="actions">
+    <${DialogButton} label=${t("versions.suspend")} danger submit=${submit}>${hint()}<${Password} /><//>
+  </div></section>`;
 }

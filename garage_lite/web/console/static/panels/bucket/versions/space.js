@@ -1,0 +1,53 @@
+// What takes the space in each bucket, and the action that frees the bin and the old versions.
+import { useQuery } from "../../../api.js";
+import { PagedList, readAll } from "../../../parts/list.js";
+import { QueryResult } from "../../../parts/status.js";
+import { Title } from "../../../parts/title.js";
+import { to } from "../../../router.js";
+import { bytes, t } from "../../../texts.js";
+import { seesVersions } from "../../../user.js";
+import { html } from "../../../view.js";
+import { titleOf } from "../name.js";
+import { Empty } from "./empty.js";
+import { sumOf, usageText, withUsage } from "./usage.js";
+
+/** Return the buckets, the largest first. `detail` limits them to those under a full quota. */
+async function fetchSpace(signal, { account, bucketId } = {}) {
+  const all = (await readAll("ListBucketsInfo", signal))
+    .filter((each) => "bytes" in each && seesVersions(each, ""))
+    .filter((each) =>
+      account ? each.accountQuota?.account === account : each.id === (bucketId ?? each.id),
+    );
+  const mayHaveOld = (each) => each.versioning && each.bytes;
+  const counted = await withUsage(all.filter(mayHaveOld), signal);
+  return [...counted, ...all.filter((each) => !mayHaveOld(each))].sort((a, b) => b.bytes - a.bytes);
+}
+
+function Row({ buckets, reload, children }) {
+  const parts = buckets.reduce((sum, each) => sum + (each.unfinishedMultipartUploadBytes ?? 0), 0);
+  return html`<div class="spread grow"><div>${children}
+      <p>${usageText(sumOf(buckets))} ${parts > 0 && t("space.uploads", { size: bytes(parts) })}</p></div>
+    <${Empty} label=${t("space.free")} buckets=${buckets.filter((each) => each.oldBytes)} reload=${reload} /></div>`;
+}
+
+/** The total for a problem with this `detail`. */
+export function SpaceSummary({ detail }) {
+  const result = useQuery((signal) => fetchSpace(signal, detail), []);
+  return html`<${QueryResult} result=${result}>${(all) => html`<${Row} buckets=${all} reload=${result.reload} />`}<//>`;
+}
+
+export function Space() {
+  const result = useQuery(fetchSpace, []);
+  const row = (
+    bucket,
+  ) => html`<li key=${bucket.id}><${Row} buckets=${[bucket]} reload=${result.reload}>
+    <a href=${to("buckets", bucket.id, "files")}>${titleOf(bucket)}</a><//></li>`;
+  const total = (all) =>
+    html`<${Row} buckets=${all} reload=${result.reload}><h2>${t("space.total")}</h2><//>`;
+  return html`<${Title}>${t("space.title")}<//><p class="hint">${t("space.hint")}</p>
+    <${QueryResult} result=${result}>${(
+      all,
+    ) => html`<div class="card stack">${all.length !== 1 && total(all)}
+      <${PagedList} items=${all} textOf=${titleOf}>${(shown) => html`<ul class="names">${shown.map(row)}</ul>`}<//>
+    </div>`}<//>`;
+}
