@@ -405,7 +405,7 @@ def build_tables(
         replica,
         layout,
         clock,
-        timestamps.observe,
+        timestamps.follow,
         recovery,
         lambda: settings.fresh(),
         has_blind_writers,

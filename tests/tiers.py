@@ -50,6 +50,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/test_cluster.py",
         "tests/sim/test_year.py",
         "tests/sim/test_part_time.py",
+        "tests/sim/test_corrected_clock.py",
         "tests/sim/test_folders.py",
         "tests/sim/cases/test_absences.py",
         "tests/sim/cases/test_handovers.py",

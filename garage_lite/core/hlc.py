@@ -40,3 +40,9 @@ class HybridClock:
 def too_far_ahead(timestamp: int, now_us: int) -> bool:
     """Return whether the timestamp is too far in the future to advance this node's clock to."""
     return timestamp > now_us + MAX_LEAD_US
+
+
+def date_of(timestamp: int, wall_us: int) -> int:
+    """Return when a timestamp was issued, given what the wall clock showed then. The timestamp is
+    more exact, unless a clock that was once ahead has left it in the future."""
+    return wall_us if too_far_ahead(timestamp, wall_us) else timestamp

@@ -358,9 +358,11 @@ def _checked_cluster(mesh: Mesh, endpoints: Endpoints, clocks: ClockMonitor) -> 
 @contextlib.asynccontextmanager
 async def _monitored_clock(node: Node, clocks: ClockMonitor) -> AsyncIterator[None]:
     """Keep comparing this node's clock with its newest timestamp and with its peers' clocks."""
-    clocks.start(node.lifecycle.earliest_plausible_us())
+    timestamps = node.tables.timestamps
+    clocks.start(timestamps.reached_us, timestamps.newest)
     try:
-        yield
+        async with in_background(clocks.keep_saving(timestamps.accept_clock)):
+            yield
     finally:
         await clocks.stop()
 

@@ -109,9 +109,6 @@ def test_the_changes_of_a_day_with_a_wrong_clock_expire_on_time(monkeypatch, wro
         await spend(box, 1.25, wrong_days=wrong_days, changes="bC")
         for day in range(2, RULE_DAYS + 8):
             await spend(box, day)
-            if day == 4:
-                now_us = box.host.clock.now_us()
-                assert box.node.lifecycle.earliest_plausible_us() <= now_us
         await box.check_space_is_back()
 
     simulate(story, monkeypatch)

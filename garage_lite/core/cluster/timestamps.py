@@ -2,16 +2,20 @@
 
 An upper bound of the timestamps is stored in a local row. It runs ahead of the newest timestamp and
 is written together with other rows, so it rarely costs a write of its own.
+
+After a clock was ahead, the timestamps stay ahead and no longer tell the time of the last write.
+Another row then records that time, with the newest timestamp that it stands for.
 """
 
 from __future__ import annotations
 
+import struct
 from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import ClockInsane, Unavailable
-from garage_lite.core.hlc import HybridClock
+from garage_lite.core.hlc import HybridClock, date_of, too_far_ahead
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
@@ -21,6 +25,9 @@ from garage_lite.core.table.schema import Update
 BOUND_ROW: Final = local_row(Table.NODE, b"newest stamp")
 _AHEAD_US: Final = 1_000_000
 """How far the persisted bound runs ahead, so that it is written at most once a second."""
+_DATE_ROW: Final = local_row(Table.NODE, b"newest date")
+_DATE: Final = struct.Struct(">QQ")
+_DATE_STEP_US: Final = 60_000_000
 
 
 class Timestamps:
@@ -33,6 +40,8 @@ class Timestamps:
         stored = replica.durable.get(BOUND_ROW)
         self._bound = int.from_bytes(stored, "big") if stored else 0
         self._hybrid = HybridClock(self._bound)
+        dated = replica.durable.get(_DATE_ROW)
+        self._dated: tuple[int, int] = _DATE.unpack(dated) if dated else (0, 0)
         self.observe = self._hybrid.observe
         """Records a timestamp from another node, so that the next one issued here is greater."""
 
@@ -40,6 +49,29 @@ class Timestamps:
     def newest(self) -> int:
         """The highest timestamp that this node has issued or seen, including before a restart."""
         return self._hybrid.newest
+
+    @property
+    def reached_us(self) -> int:
+        """The time of the last write, which a right clock has reached."""
+        stamp, date_us = self._dated
+        return self.newest if too_far_ahead(self.newest, stamp) else date_us
+
+    async def accept_clock(self) -> None:
+        """Record the present time as `reached_us` if the timestamps are far ahead of it. An idle
+        node writes this once, and a busy one once a minute. Raises the errors of a write."""
+        newest, now_us = self.newest, self._clock.now_us()
+        dated = (newest, now_us) if too_far_ahead(newest, now_us) else (0, 0)
+        is_stale = newest != self._dated[0] and now_us > self.reached_us + _DATE_STEP_US
+        if dated != self._dated and (is_stale or now_us < self.reached_us):
+            await self._replica.apply(
+                [Update(_DATE_ROW, _DATE.pack(*dated))], now_us // 1000, None, True
+            )
+            self._dated = dated
+
+    def follow(self, timestamp: int) -> None:
+        """Like `observe`, unless the timestamp is far ahead of those that this node issues."""
+        if not too_far_ahead(timestamp, max(self._clock.now_us(), self.newest)):
+            self.observe(timestamp)
 
     def next(self, above: int = 0) -> int:
         """Return the next timestamp, in microseconds and greater than `above`.
@@ -49,6 +81,10 @@ class Timestamps:
         if not self._cluster.clock_is_sane():
             raise ClockInsane
         return self._hybrid.next(self._clock.now_us(), above)
+
+    def next_date(self) -> int:
+        """Like `next`, for a value that is compared with dates."""
+        return date_of(self.next(), self._clock.now_us())
 
     async def next_durable(self, above: int = 0) -> int:
         """Return a timestamp like `next`, but one that is never issued again after a restart.

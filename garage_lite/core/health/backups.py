@@ -370,6 +370,8 @@ class BackupSchedule(NamedTuple):
         ignores other rotated disks; see `BackupRecord.is_overdue`."""
         if self.good_ms is None and self.is_progressing(now_ms):
             return False
+        if self._good_or_since_ms > now_ms + self._allowed_ms:  # Its age is unknown.
+            return self.is_away or self.failure is not None
         return now_ms > self._good_or_since_ms + self._allowed_ms
 
     @property

@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.hlc import too_far_ahead
+from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.objects import IMPORTED, RENAMED_FROM
 from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.ports import Clock
@@ -74,14 +75,20 @@ class Confirmation:
         """Return whether a write may have come after the confirmation.
 
         A conditional write has the clock value of its predecessor, so its date decides. A rename
-        and an import from S3 keep the date, and put a timestamp on their attribute instead.
+        and an import from S3 keep the date, and put a timestamp on their attribute instead. Dates
+        also decide between nodes of which only some have timestamps from a clock that was ahead.
         """
         stamp, entries = write.timestamp, write.attributes.entries
+        stamp_us, date_ms, is_ordered = stamp.clock, write.mtime_ms, stamp.successor == 0
         arrival = entries.get(RENAMED_FROM) or entries.get(IMPORTED)
         if arrival is not None and arrival.timestamp_us:
-            return arrival.timestamp_us > self.created_clock
-        return stamp.clock > self.created_clock or (
-            stamp.successor > 0 and self.is_before_date(write.mtime_ms, clock)
+            stamp_us, is_ordered = arrival.timestamp_us, True
+            date_ms = renamed_us(write.attributes, stamp_us) // 1000
+        if too_far_ahead(stamp_us, max(clock.now_us(), self.created_clock)):
+            return date_ms >= self.created_ms or self.is_before_date(date_ms, clock)
+        is_ordered &= not too_far_ahead(self.created_clock, 1000 * self.created_ms)
+        return stamp_us > self.created_clock or (
+            not is_ordered and self.is_before_date(date_ms, clock)
         )
 
     def is_recent(self, write: Write, clock: Clock) -> bool:

@@ -7,6 +7,7 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.crdt import LwwMap
+from garage_lite.core.hlc import date_of
 
 FORMER_NAMES: Final = "names"
 """The attribute that holds the fields of each `FormerName`, oldest first."""
@@ -40,3 +41,9 @@ def name_at(attributes: LwwMap[Any], at_ms: int) -> FormerName | None:
         if at_ms < (name := FormerName(*each)).until_ms:
             return name if name.since_ms <= at_ms else FormerName("", 0, name.since_ms)
     return None
+
+
+def renamed_us(attributes: LwwMap[Any], timestamp: int) -> int:
+    """Return the time of a version's last rename, which has this timestamp."""
+    names = attributes.get(FORMER_NAMES)
+    return date_of(timestamp, 1000 * FormerName(*names[-1]).until_ms) if names else timestamp

@@ -50,6 +50,10 @@ class TrustedDays:
         return self._spans[0][1]
 
     @property
+    def last_seen(self) -> int:
+        return self._spans[-1][1]
+
+    @property
     def is_paused(self) -> bool:
         return len(self._spans) > 1
 

@@ -15,6 +15,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
+from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
@@ -68,7 +69,7 @@ CLOCK_WARNING: Final = RestoreWarning(
 )
 
 
-def may_be_later(entry: VersionEntry, than_ms: int) -> bool:
+def may_be_later(entry: VersionEntry, than_ms: int, now_ms: int) -> bool:
     """Return whether a client's current version is dated up to that time by a clock that was
     behind. Its timestamp shows that, because a timestamp never goes back."""
     if not entry.is_latest or entry.mtime_ms > than_ms or writer_of(entry.attributes) is None:
@@ -76,7 +77,9 @@ def may_be_later(entry: VersionEntry, than_ms: int) -> bool:
     if RENAMED_FROM in entry.attributes.entries:
         return False  # Its timestamp is that of its place under the new name.
     stamp = timestamp_from_text(entry.version_id)
-    return stamp is not None and stamp.clock // 1000 > entry.mtime_ms + CLOCK_TOLERANCE_MS
+    if stamp is None or too_far_ahead(stamp.clock, 1000 * now_ms):
+        return False  # After a clock was ahead, timestamps say nothing about dates.
+    return stamp.clock // 1000 > entry.mtime_ms + CLOCK_TOLERANCE_MS
 
 
 class HistoryReader:
@@ -180,7 +183,7 @@ def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
         raise InvalidArgument(f"A prefix can have at most {KEY_BYTES_MAX} bytes.")
     if point.to_ms > now_ms:
         raise InvalidArgument("That time is in the future by this node's clock.")
-    if point.to_ms < bucket.created_ms:
+    if point.to_ms < bucket.created_ms <= now_ms:
         raise InvalidArgument("The bucket did not exist yet at that time.")
 
 

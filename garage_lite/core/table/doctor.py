@@ -69,7 +69,7 @@ DERIVED_CHECK: Final = "derived row"
 WANTED_MAX: Final = 100_000
 """Maximum number of ids or block hashes that a check holds in memory at a time."""
 _MICROSECONDS_AHEAD_MAX: Final = 3_600_000_000
-"""Nodes reject a new timestamp that is further ahead of their clock than this."""
+"""A timestamp further ahead shows that the clock is behind or was once ahead. It is no damage."""
 _DELETING_CASCADES: Final = (CascadeKind.DATA, CascadeKind.PARTS, CascadeKind.UPLOAD)
 
 Row = tuple[bytes, bytes | None]
@@ -587,7 +587,7 @@ class _RowChecker:
         if self._newest > self._now_us + _MICROSECONDS_AHEAD_MAX:
             ahead = (self._newest - self._now_us) // 1_000_000
             text = f"the newest version is stamped {ahead} s ahead of this machine's clock"
-            self._findings.damage("clock", "the clock", text)
+            self._findings.note("clock", "the clock", text)
         return RowCheckResult(
             {TABLE_NAMES.get(t, f"{t:#04x}"): n for t, n in sorted(self._counted.items())},
             self._newest,

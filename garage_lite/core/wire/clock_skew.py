@@ -3,7 +3,8 @@
 A board without a battery boots with a time in the past, and a wrong timestamp is permanent. A time
 before the program was built, or before the newest timestamp that this node has stored, is therefore
 not trusted until a peer reports about the same time. A node without peers accepts it after
-GRACE_US, with a warning.
+GRACE_US, with a warning. The clock may have been ahead before, so later starts compare it with the
+time that was last accepted.
 
 Peers that distrust their own clocks are ignored. A plausible clock is still used if it disagrees
 with a single peer, because either could be wrong. It is not used if it is far from the median of
@@ -22,6 +23,8 @@ INSANE_US: Final = 3_600_000_000
 """Skew beyond which this node holds back writes. It is the furthest that other nodes follow its
 timestamps (hlc.MAX_LEAD_US)."""
 GRACE_US: Final = 60_000_000
+WARNING_US: Final = 86_400_000_000
+"""A node that keeps running warns of a clock that went back for this long."""
 
 
 class ClockState(Enum):
@@ -45,12 +48,13 @@ class ClockAssessment(NamedTuple):
 
 
 def assess_clock(
-    now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int
+    now_us: int, floor_us: int, skews_us: Sequence[int], waited_us: int, newest_us: int = 0
 ) -> ClockAssessment:
     """Assess this node's wall clock.
 
     `floor_us` is the earliest plausible time. `skews_us` holds how far each peer that trusts its
-    own clock is ahead of this node. `waited_us` is the time since startup.
+    own clock is ahead of this node. `waited_us` is the time since startup. A single peer is
+    right if only its clock has reached `newest_us`, this node's newest timestamp.
     """
     plausible = now_us >= floor_us - SKEWED_US
     if not skews_us:
@@ -66,13 +70,14 @@ def assess_clock(
             ClockState.SKEWED,
             "This node's clock is behind the latest time that the node knows of, and no peer has "
             "reported its time, so the clock is used as it is. If it is wrong, set it. If it was "
-            "ahead before, there is nothing to do.",
+            "ahead before, this warning ends within a day.",
         )
     skew_us = nearest_median(skews_us)
     if abs(skew_us) <= SKEWED_US:
         return ClockAssessment(ClockState.GOOD)
     differs = f"This node's clock is {_describe_skew(skew_us)} its peers' clocks"
-    if abs(skew_us) > INSANE_US and (len(skews_us) > 1 or not plausible):
+    is_behind = not plausible or now_us < newest_us - SKEWED_US <= now_us + skew_us
+    if abs(skew_us) > INSANE_US and (len(skews_us) > 1 or is_behind):
         return ClockAssessment(
             ClockState.INSANE, f"{differs}: writes are paused until it is corrected."
         )

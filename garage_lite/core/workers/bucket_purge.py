@@ -24,6 +24,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.confirmation import Confirmation
+from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
@@ -171,7 +172,7 @@ class PurgeJob(BucketJob):
             self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
         for entry in doubtful:
             self.report.add_failure(entry.key, _FUTURE)
-        self._note_earlier_writes(page.entries)
+        self._note_earlier_writes(page.entries, now_ms)
         self.report.examined += len(page.entries)
         self._marker, self._page = page.next or START, None
         return page.next is not None
@@ -180,7 +181,8 @@ class PurgeJob(BucketJob):
         def keeps(own: ObjectVersion, there: ObjectVersion) -> bool:
             """Return whether another file has taken the old name since."""
             since_us = own.attributes.entries.get(RENAMED_BY, Lww(0, None)).timestamp_us
-            renamed = Confirmation(created_ms=since_us // 1000, created_clock=since_us)
+            since_ms = renamed_us(own.attributes, since_us) // 1000
+            renamed = Confirmation(created_ms=since_ms, created_clock=since_us)
             renamed.launched_us = self.confirmed.launched_us
             return there.has_data and renamed.is_before(there, self._services.clock)
 
@@ -189,7 +191,8 @@ class PurgeJob(BucketJob):
         page = await page_after(self._services.listing, self.bucket, self._marker)
         for entry in page.entries:
             note = entry.attributes.entries.get(RENAMED_BY) if entry.is_latest else None
-            is_recent = note and self.scope.covers_time(note.timestamp_us // 1000)
+            at_us = renamed_us(entry.attributes, note.timestamp_us) if note else 0
+            is_recent = self.scope.covers_time(at_us // 1000)
             if note and note.value and is_recent and self.scope.covers_writer(note.value[0]):
                 bucket, old = await self._checked_bucket(), note.value[1]
                 back = RenameRequest(bucket, entry.key, old.encode(), True, keeps, authorize=None)
@@ -200,14 +203,15 @@ class PurgeJob(BucketJob):
         self._marker = page.next or START
         return page.next is not None
 
-    def _note_earlier_writes(self, entries: Sequence[VersionEntry]) -> None:
+    def _note_earlier_writes(self, entries: Sequence[VersionEntry], now_ms: int) -> None:
         for entry in entries:
             joined_ms = entry.attributes.get(NONCURRENT_SINCE)
             if joined_ms and self.scope.covers_time(joined_ms) and _RENAMED not in self.warnings:
                 self.warnings.append(_RENAMED)
             if self.scope.covers_writer(writer_of(entry.attributes)):
                 self._is_key_known = True
-                if may_be_later(entry, self.scope.after_ms) and CLOCK_WARNING not in self.warnings:
+                is_doubtful = may_be_later(entry, self.scope.after_ms, now_ms)
+                if is_doubtful and CLOCK_WARNING not in self.warnings:
                     self.warnings.append(CLOCK_WARNING)
 
     async def _remove(self, bucket: Bucket, entries: Sequence[VersionEntry]) -> list[str | None]:

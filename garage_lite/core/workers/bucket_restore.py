@@ -114,7 +114,8 @@ class RestoreJob(BucketJob):
         """Restore one key, or report why not. Raises the errors that would recur for every key."""
         current, then = history
         action = action_for(history)
-        if may_be_later(current, self.point.to_ms) and CLOCK_WARNING not in self.warnings:
+        now_ms = self._services.clock.now_ms()
+        if may_be_later(current, self.point.to_ms, now_ms) and CLOCK_WARNING not in self.warnings:
             self.warnings.append(CLOCK_WARNING)
         is_late = action is RestoreAction.DELETE and not self.is_preview
         if is_late != self._is_second_pass:

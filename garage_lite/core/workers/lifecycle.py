@@ -33,7 +33,7 @@ from garage_lite.core.model.trusted_days import DAYS_MISSED_MAX, NEVER, RESTORED
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.workers.lifecycle_scan import FutureWrites, LifecycleScan, LifecycleServices
+from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     IDLE,
@@ -51,7 +51,9 @@ CHECKPOINT_US: Final = 60_000_000
 _ROW: Final = "lifecycle"
 _GAP_ROW: Final = "lifecycle gap"
 """The day of the last run that did not follow one on the day before, and its predecessor's."""
-_FUTURE_ROW: Final = "future writes"
+_FUTURE_ROW: Final = "future timestamps"
+"""The newest timestamp at each daily run, while that is in the future."""
+_FUTURE_DAYS_MAX: Final = 3660
 _DAYS_ROW: Final = "lifecycle days"
 """`TrustedDays`, while the clock is too far ahead of the last run to be trusted after a start."""
 STATE_AFTER_RESTORE: Final[Mapping[str, bytes | None]] = {_ROW: None, _DAYS_ROW: RESTORED_ROW}
@@ -108,7 +110,7 @@ class LifecycleWorker:
         self._days_row = rows.get(_DAYS_ROW)
         self._days = TrustedDays(self._days_row, self._run.day, calendar.day_ms)
         stored = rows.get(_FUTURE_ROW)
-        self._future = FutureWrites(*msgpack.unpackb(stored)) if stored else None
+        self._future: list[int] = msgpack.unpackb(stored) if stored else []
         self._left: list[BucketId] | None = None
         """Buckets that this run has not finished, in reverse order."""
         self._bucket_count = 0
@@ -156,6 +158,10 @@ class LifecycleWorker:
         self._offset_us, was_paused = wall_us - self._monotonic_us(), days.is_paused
         day = self.calendar.day(wall_us // 1000)
         step_us = None if before_us is None else self._offset_us - before_us
+        if self._future and day < days.last_seen:
+            # It was ahead again. Conditional writes of that time have old timestamps.
+            await self._rows.set(_FUTURE_ROW, None)
+            self._future, self._scan = [], None
         days.observe(day, step_us, self._store.tables.agreed_time.running_ms)
         if days.is_paused and not was_paused:
             log.warning(
@@ -205,22 +211,11 @@ class LifecycleWorker:
         """Count another day since the writes that are dated ahead of the clock, if any are."""
         old, wall_us = self._future, self._monotonic_us() + (self._offset_us or 0)
         newest_us = self._store.tables.timestamps.newest
-        if not too_far_ahead(newest_us, wall_us):
-            self._future = None
-        elif old is None or too_far_ahead(newest_us, old.newest_us):
-            self._future = FutureWrites(newest_us, 0)
-        else:
-            self._future = old._replace(days=old.days + 1)
+        is_ahead = too_far_ahead(newest_us, wall_us)
+        self._future = sorted([*old[-_FUTURE_DAYS_MAX:], newest_us]) if is_ahead else []
         if self._future != old:
-            await self._rows.set(_FUTURE_ROW, self._future and msgpack.packb(self._future))
-
-    def earliest_plausible_us(self) -> int:
-        """Return the time that this node's clock should have reached, which is that of the last
-        write. If the clock has stayed behind that for a day, it is the day of the last run."""
-        future, newest_us = self._future, self._store.tables.timestamps.newest
-        if future and future.days and not too_far_ahead(newest_us, future.newest_us):
-            return 1000 * self.calendar.start(self._run.day)
-        return newest_us
+            await self._store.tables.timestamps.next_durable()  # No later write may get less.
+            await self._rows.set(_FUTURE_ROW, msgpack.packb(self._future) if is_ahead else None)
 
     async def _advance(self, now_ms: int) -> bool:
         """Run one step. Return False if the run has nothing left to do."""

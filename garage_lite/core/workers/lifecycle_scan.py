@@ -15,6 +15,7 @@ confirm that a date has passed, and that a noncurrent version has been so for th
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
 from contextlib import suppress
@@ -23,6 +24,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, QuorumNotReached
+from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     NONCURRENT_SINCE,
@@ -122,15 +124,6 @@ class LifecycleServices(NamedTuple):
     uploads: Uploads
 
 
-class FutureWrites(NamedTuple):
-    """The writes of a node whose clock was ahead. Their dates would keep them for too long."""
-
-    newest_us: int
-    """None of them has a later timestamp."""
-    days: int
-    """The number of daily runs since the first one after them, and so their least age."""
-
-
 class ScanResult(NamedTuple):
     """The result of one step."""
 
@@ -187,12 +180,13 @@ class LifecycleScan:
         catalog: CatalogCache,
         bucket: Bucket,
         calendar: Calendar,
-        future: FutureWrites | None = None,
+        future: Sequence[int] = (),
     ) -> None:
+        """`future` has the newest timestamp at each daily run since the clock was ahead."""
         self._store, self._catalog = store, catalog
         self._is_outdated = False
         # Only a single node's timestamps are in the order of its writes. Locks keep their dates.
-        self._future = future if store.tables.single_node and not may_hold_locks(bucket) else None
+        self._future = future if store.tables.single_node and not may_hold_locks(bucket) else ()
         self._bucket = bucket
         self._calendar = calendar
         document: LifecycleDocument = bucket.lifecycle.value
@@ -288,14 +282,12 @@ class LifecycleScan:
             return
         one.newest = one.newest or version.timestamp
         tags = from_attributes(version.attributes)
-        since_ms = version.attributes.get(NONCURRENT_SINCE) or 0
         newer, one.previous = one.previous, version
-        if newer and newer.mtime_ms < version.mtime_ms and newer.timestamp.clock <= 1000 * now_ms:
-            # Its successor may be dated by a clock that was behind. Timestamps never go back.
-            since_ms = max(since_ms, newer.timestamp.clock // 1000)
-        mtime_ms, future = version.mtime_ms, self._future
-        if future and mtime_ms > now_ms and version.timestamp.clock <= future.newest_us:
-            mtime_ms = now_ms - future.days * self._calendar.day_ms
+        since_ms = self._noncurrent_ms(version, newer, now_ms) if newer else 0
+        mtime_ms = version.mtime_ms
+        if self._future and mtime_ms > now_ms:
+            stamp = max(version.timestamp.clock, 1000 * mtime_ms - MAX_LEAD_US)
+            mtime_ms = self._latest_ms(stamp, now_ms)
         seen = VersionSummary(version.size, mtime_ms, not version.has_data, tags, since_ms)
         verdict = one.evaluator.evaluate(seen)
         if verdict is LifecycleAction.EXPIRE:
@@ -310,6 +302,26 @@ class LifecycleScan:
         if verdict is not LifecycleAction.REMOVE:
             one.staying.append(version.timestamp)
         found.count += verdict is not LifecycleAction.KEEP
+
+    def _latest_ms(self, stamp: int, now_ms: int) -> int:
+        """Return the latest time at which a timestamp that is in the future was issued."""
+        runs = len(self._future) - bisect_left(self._future, stamp)
+        return now_ms - max(runs - 1, 0) * self._calendar.day_ms
+
+    def _noncurrent_ms(self, version: ObjectVersion, newer: ObjectVersion, now_ms: int) -> int:
+        """Return when a version was replaced, or 0 if the date of its successor tells that.
+
+        A clock that was behind may have given that date. Timestamps never go back, but they stay
+        in the future after a clock was ahead, and then count only if the date can't be right.
+        """
+        stamp, since_ms = newer.timestamp.clock if newer.mtime_ms < version.mtime_ms else 0, 0
+        if renamed := version.attributes.entries.get(NONCURRENT_SINCE):
+            stamp, since_ms = max(stamp, renamed.timestamp_us), renamed.value or 0
+        if stamp <= 1000 * now_ms:
+            return max(since_ms, stamp // 1000)
+        is_early = too_far_ahead(1000 * version.mtime_ms, 1000 * max(since_ms, newer.mtime_ms))
+        is_wrong = since_ms > now_ms or (is_early and version.mtime_ms <= now_ms)
+        return self._latest_ms(stamp, now_ms) if is_wrong else since_ms
 
     def _end_key(self, found: _Expired) -> None:
         one, self._key = self._key, None

@@ -83,7 +83,7 @@ class Copies:
         for kind in STOPPED:
             try:
                 saved = await self._store.read(_name(friend, kind))
-                if saved is not None and self._clock.now_ms() - saved.saved_ms < REPORT_MS:
+                if saved is not None and abs(self._clock.now_ms() - saved.saved_ms) < REPORT_MS:
                     self._last[friend.seed, kind] = Copy(
                         total_bytes=saved.total_bytes,
                         done_bytes=saved.done_bytes,

@@ -179,3 +179,9 @@ def test_incomplete_runs_are_soon_repeated_only_at_the_interval(lost_blocks, una
 def test_damage_of_older_generations_is_known_after_a_restart(error):
     record = DAILY.changed("/usb", verification=Verification(1, error))
     assert BackupRecord.load(record.rows().get).schedule.has_only_older_damage
+
+
+def test_a_backup_that_is_dated_in_the_future_is_overdue_unless_the_next_one_can_run():
+    record = DAILY.succeeded(GoodBackup(80_000 * HOUR_MS, "/usb", 1, 1))
+    assert record.schedule.is_due(0) and not record.schedule.is_overdue(0)
+    assert record.failed("/usb", FailedRun(0, "unplugged")).schedule.is_overdue(0)

@@ -440,6 +440,7 @@ def test_a_stamp_of_the_future_is_told() -> None:
     rows = sound_rows()
     rows |= [version_row(b"late", b"9", VersionKind.DELETE_MARKER, 0, clock=NOW_US + 7_200_000_000)]
     assert told(check(rows)[1]) == {("clock", "the clock")}
+    assert check(rows)[1].sound
 
 
 def test_a_row_of_a_newer_program_is_told_as_such() -> None:

@@ -68,3 +68,9 @@ def test_the_median_is_between_the_halves(values: list[int]) -> None:
     assert found in values
     assert sum(value <= found for value in values) >= len(values) / 2
     assert sum(value >= found for value in values) >= len(values) / 2
+
+
+def test_an_accepted_clock_yields_only_to_a_peer_that_has_reached_its_timestamps() -> None:
+    assert not assess_clock(FLOOR, FLOOR, [9 * DAY], 0, newest_us=FLOOR + 8 * DAY).allows_writes
+    for skew_us in (0, DAY, -DAY):
+        assert assess_clock(FLOOR, FLOOR, [skew_us], 0, newest_us=FLOOR + 8 * DAY).allows_writes

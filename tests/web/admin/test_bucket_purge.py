@@ -14,6 +14,8 @@ from garage_lite.core.model.object_lock.retention import (
     VersionLock,
     with_initial_lock,
 )
+from garage_lite.core.store.versions.rename import rename
+from garage_lite.core.store.versions.rename_plan import Options, RenameRequest
 from garage_lite.core.workers import bucket_jobs, bucket_purge
 from tests.objects import Bytes, put
 from tests.web.admin.conftest import CHUNK_BYTES
@@ -210,3 +212,37 @@ async def test_a_key_that_never_existed_is_an_error(bucket):
         assert job["state"] == "failed" and "whole id" in job["error"]
     assert counts(await bucket.purge(then, accessKeyId=key)) == (1, 0, 0)
     assert counts(await bucket.purge(then, accessKeyId=key)) == (0, 0, 0)
+
+
+async def test_a_clock_that_was_once_ahead_is_not_taken_for_a_slow_one(bucket):
+    bucket.lone.disk.clock.us += 10**14
+    await bucket.write("k", b"other")
+    bucket.lone.disk.clock.us -= 10**14
+    await bucket.write("k", b"file")
+    assert (await bucket.preview(bucket.moment()))["warnings"] == []
+
+
+async def test_only_later_renames_are_undone_after_a_clock_was_ahead(bucket):
+    bucket.lone.disk.clock.us += 10**14
+    await bucket.write("k", b"other")
+    bucket.lone.disk.clock.us -= 10**14
+    for name in ("a", "b"):
+        await bucket.write("k", old := name.encode())
+        then, by = bucket.moment(), Options(renamed_by=("k", name, False))
+        request = RenameRequest(bucket.row, old, old + b"2", authorize=None, options=by)
+        await rename(bucket.lone.objects.storage, request)
+    await bucket.purge(then, accessKeyId="k")
+    assert sorted(await bucket.state()) == [b"a2", b"b", b"other"]
+
+
+async def test_a_bucket_that_was_created_by_a_clock_ahead_can_be_restored(lone):
+    lone.disk.clock.us += 10**14
+    bucket = Attacked(lone, await lone.bucket())
+    await lone.context.buckets.set_versioning(bucket.id, Versioning.SUSPENDED)
+    lone.disk.clock.us -= 10**14
+    await lone.context.buckets.set_versioning(bucket.id, Versioning.ENABLED)
+    await bucket.write("k", b"good")
+    then = bucket.moment()
+    await bucket.write("k", b"bad")
+    await bucket.restore(then)
+    assert list(await bucket.state()) == [b"good"]

@@ -55,7 +55,7 @@ from garage_lite.core.errors import (
     Recovering,
     StaleLayout,
 )
-from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
+from garage_lite.core.hlc import MAX_LEAD_US
 from garage_lite.core.model.objects import ObjectVersion, VersionKind
 from garage_lite.core.model.rowkeys import (
     Table,
@@ -313,8 +313,7 @@ class RowService:
             if table_of(key) != Table.OBJECT or isinstance(change, Removal):
                 continue
             clock = timestamp_of(key).clock
-            if not too_far_ahead(clock, now_us):
-                self._observe(clock)
+            self._observe(clock)
             if not is_needed or (not new and clock < now_us - MAX_LEAD_US):
                 continue  # No blind write in flight can concern this row.
             newest_key = self._newest(object_prefix_of(key))

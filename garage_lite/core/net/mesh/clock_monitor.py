@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from typing import Final
 
+from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.clock_skew import (
     SKEWED_US,
+    WARNING_US,
     ClockAssessment,
     ClockState,
     assess_clock,
@@ -37,16 +40,19 @@ class ClockMonitor:
         self._mesh = mesh
         self._clock = clock
         self._floor_us = floor_us
-        self._started_us = clock.monotonic_us()
+        self._reached_us = self._newest_us = 0
+        self._started_us = self._good_us = clock.monotonic_us()
         self._assessment = ClockAssessment(ClockState.GOOD)
         self._task: asyncio.Task[None] | None = None
+        self._checked = asyncio.Event()
         mesh.publish_fact(FACT, self.is_sane)
         self.check()
 
     def assess(self) -> ClockAssessment:
         """Return an up-to-date assessment of the clock."""
         waited_us = self._clock.monotonic_us() - self._started_us
-        return assess_clock(self._clock.now_us(), self._floor_us, self._skews(), waited_us)
+        now_us, floor_us = self._clock.now_us(), max(self._floor_us, self._reached_us)
+        return assess_clock(now_us, floor_us, self._skews(), waited_us, self._newest_us)
 
     def _skews(self) -> list[int]:
         """Return how far ahead the clocks of the peers are, for the peers that trust their own."""
@@ -68,12 +74,22 @@ class ClockMonitor:
             return None
         return self._clock.now_us() + nearest_median([0, *self._skews()])
 
-    def start(self, reached_us: int) -> None:
+    def start(self, reached_us: int, newest_us: int = 0) -> None:
         """Check the clock now and periodically. From now on, a time before `reached_us`
-        is not plausible either."""
-        self._floor_us = max(self._floor_us, reached_us)
+        is not plausible either. `newest_us` is this node's newest timestamp."""
+        self._reached_us, self._newest_us = reached_us, newest_us
         self.check()
         self._task = asyncio.create_task(self._run())
+
+    async def keep_saving(self, save: Callable[[], Awaitable[None]]) -> None:
+        """Call `save` after each check that accepts the clock. A hung disk delays no check."""
+        while await self._checked.wait():
+            self._checked.clear()
+            if self.is_sane() and self._clock.now_us() >= self._floor_us:
+                try:
+                    await save()
+                except GarageLiteError as error:
+                    self._mesh.warnings.log_once(f"The accepted time can't be saved yet: {error}")
 
     async def stop(self) -> None:
         await cancel_and_wait(self._task)
@@ -86,13 +102,18 @@ class ClockMonitor:
     def check(self) -> None:
         """Reassess the clock and report any change."""
         before, found = self._assessment, self.assess()
-        self._assessment = found
+        self._assessment, uptime_us = found, self._clock.monotonic_us()
+        self._checked.set()
+        is_overdue = found.allows_writes and uptime_us - self._good_us >= WARNING_US
+        if found.state is ClockState.GOOD or is_overdue:
+            self._reached_us, self._good_us = min(self._reached_us, self._clock.now_us()), uptime_us
         if found.state is ClockState.GOOD:
             self._mesh.warnings.clear_alarm(FACT)
         else:
             self._mesh.warnings.raise_alarm(FACT, found.reason)
         if found.state is not before.state:
-            log.warning("%s", found.reason or "This node's clock agrees with its peers' again.")
+            ended = "agrees with its peers'" if self._skews() else "is accepted"
+            log.warning("%s", found.reason or f"This node's clock {ended} again.")
         for view in self._mesh.peers():
             if view.is_up and view.skew_us is not None and abs(view.skew_us) > SKEWED_US:
                 where = "ahead of" if view.skew_us > 0 else "behind"

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument, OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.objects import RENAMED_FROM
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker
 from garage_lite.core.store.listing.service import Listing
@@ -42,7 +43,7 @@ def note_of(bucket: BucketId, old: bytes, new: bytes, link: str = "") -> str:
 def _is_own(entry: VersionEntry, until: int, is_back: bool) -> bool:
     """The old folder's own files are those that it had when the rename stopped."""
     if (renamed := entry.attributes.entries.get(RENAMED_FROM)) is not None:
-        return renamed.timestamp_us <= until
+        return renamed_us(entry.attributes, renamed.timestamp_us) <= until
     return is_back and entry.mtime_ms <= until // 1000
 
 

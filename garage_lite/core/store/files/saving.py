@@ -19,6 +19,7 @@ from garage_lite.core.errors import AccessDenied, DiskFull
 from garage_lite.core.limits import KIB
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
+from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, writer_of
 from garage_lite.core.store.files.selection import parent_of
@@ -93,7 +94,9 @@ async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
     if not (note and note.value and note.value[2]) or note.value[1].encode() == name.path:
         return False
     document = note.value[1].encode()
-    is_recent = abs(files.store.clock.now_us() - note.timestamp_us) < _SAVE_US
+    assert version is not None
+    age_us = files.store.clock.now_us() - renamed_us(version.attributes, note.timestamp_us)
+    is_recent = abs(age_us) < _SAVE_US
     is_saved = any(await files.store.objects.heads(files.bucket.id, [document]))
     # Two signs are enough: some programs keep a backup, and some clients upload the document late.
     if replaced_by == document or bool(_is_temporary(name.path)) + is_recent + is_saved >= 2:

@@ -310,12 +310,13 @@ class _Rename:
 
     async def _copy_head(self, survey: _Survey) -> ObjectVersion:
         """Raises _Changed or VersioningChanged."""
-        head, expected, now_us = survey.head, plan.visible(survey.there), self._now_us()
+        head, expected = survey.head, plan.visible(survey.there)
+        now = self._now_us(), self._storage.clock.now_us()
         if survey.is_below:
-            return await self._copy_below(survey, plan.as_noncurrent(head, now_us))
+            return await self._copy_below(survey, plan.as_noncurrent(head, *now))
         if expected is not None and self._moved is None and self._keeps_versions:
             await self._tables.active.rewrite_version(
-                self._target, plan.as_noncurrent(expected, now_us)
+                self._target, plan.as_noncurrent(expected, *now)
             )
 
         def check(alive: Versions, new: ObjectVersion) -> None:

@@ -23,6 +23,7 @@ from blake3 import blake3
 
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import Conflict
+from garage_lite.core.hlc import date_of
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.file_dates import Headers
@@ -213,9 +214,9 @@ def copy_of(
     )
 
 
-def as_noncurrent(version: ObjectVersion, now_us: int) -> ObjectVersion:
+def as_noncurrent(version: ObjectVersion, stamp: int, now_us: int) -> ObjectVersion:
     """Return a version that gets a successor now, although that successor has an earlier date."""
-    attributes = version.attributes.set(NONCURRENT_SINCE, now_us // 1000, now_us)
+    attributes = version.attributes.set(NONCURRENT_SINCE, date_of(stamp, now_us) // 1000, stamp)
     return version._replace(attributes=attributes)
 
 

@@ -74,7 +74,7 @@ class Notes:
     async def write(self, *, is_answered: bool, must: bool = False) -> None:
         """A failure is only logged, unless the note `must` be stored."""
         async with self._store.catalog.setting_lock(__name__):
-            stored, stamp = self.stored(), self._tables.next_timestamp()
+            stored, stamp = self.stored(), self._tables.timestamps.next_date()
             dropped = [note for note, each in stored.notes.items() if self._has_lapsed(each)]
             added = dict.fromkeys([*self._partial, *self._own], 0 if is_answered else stamp)
             if is_answered and self._request.kind is Kind.MOVE:

@@ -430,7 +430,7 @@ class Run:
             record.left = await following.items_left()
         if record.stop is not None or record.done.failed:
             split = await following.split(record.unmerged)
-        until = self._services.storage.tables.timestamps.next() if split else 0
+        until = self._services.storage.tables.timestamps.next_date() if split else 0
         notes = dict.fromkeys(split, until)
         await self.notes.stored(is_preview=False).change(outdated, notes)
 
