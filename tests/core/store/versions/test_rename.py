@@ -106,7 +106,7 @@ async def test_a_restore_or_purge_sees_the_original_write(w: World, h: Histories
     assert (after.meta, after.mtime_ms) == (before.meta, before.mtime_ms)
     assert (writer_of(after.attributes), after.attributes.get("acl")) == ("GK1", "private")
     assert after.attributes.get(IMPORTED) is None  # A later import would delete it.
-    (history,) = HistoryReader(before.mtime_ms + 1, now_ms=2**50).feed(entries, is_last=True)
+    (history,) = HistoryReader(before.mtime_ms + 1).feed(entries, is_last=True)
     assert action_for(history) is RestoreAction.KEEP
     assert not may_be_later(entries[0], before.mtime_ms + 1, now_ms=2**50)
 

@@ -355,7 +355,7 @@ async def test_the_days_of_a_lock_are_not_counted_by_daily_runs(w):
     await w.reboot(-3650)
     for _ in range(2 * DAYS):
         await w.reboot(1)
-    assert w.worker._future.days > DAYS
+    assert len(w.worker._future) - 1 > DAYS
     assert await w.all_versions() == ["-k", "k"]
 
 
