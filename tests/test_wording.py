@@ -28,7 +28,7 @@ OF_OTHER_PROGRAMS = {
     *("Local LAN ip address", "_DEVICE", r"^AddPinhole: .* Pinhole ID = (\d{1,5})$"),
     *(r"(?m)^Architectures: (.+)\n", "trailing comma", "hex value", "/32 host LOCAL", "_EROFS"),
     *(r" \(at (?:line (\d+), column \d+|end of document)\)$", "NOT_UNPACKED"),
-    "open device",
+    *("open device", "write through"),
     # S3 servers
     *("API port", "Forbidden: No such key", "Unsupported header", "_FULL_PHRASES"),
     "_REFUSAL_OF_GARAGE",

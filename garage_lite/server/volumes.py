@@ -23,7 +23,7 @@ from garage_lite.core.disk.fs.attributes import may_write
 from garage_lite.core.disk.fs.causes import check_directory, describe_denied, why_unwritable
 from garage_lite.core.disk.fs.files import can_sync_directory, real_path
 from garage_lite.core.disk.fs.foreign import own_names
-from garage_lite.core.disk.fs.mounts import file_system_of
+from garage_lite.core.disk.fs.mounts import drives_holding, file_system_of, lacks_flushes, model
 from garage_lite.core.disk.lsm.recovery import (
     MANIFEST,
     MANIFEST_COPY,
@@ -219,10 +219,14 @@ def file_system_warnings(files: Files, directories: Iterable[str]) -> list[FileS
     """Return one warning for each kind of unsafe file system that holds some of the directories."""
     found: dict[tuple[str, Risk], list[str]] = {}
     for directory in dict.fromkeys(directories):
-        kind, options = file_system_of(files, real_path(directory))
+        kind, options = file_system_of(files, path := real_path(directory))
         risk = risk_of(kind, options, syncs_directories=can_sync_directory(directory))
         if risk is not None:
             found.setdefault((display_name(kind, options), risk), []).append(directory)
+        for drive in drives_holding(files, path):
+            if lacks_flushes(files, drive):
+                name = f"{display_name(kind, ())} (USB {model(files, drive)}, /dev/{drive})"
+                found.setdefault((name, Risk.NO_FLUSH), []).append(directory)
     return [FileSystemWarning(tuple(paths), *key) for key, paths in found.items()]
 
 

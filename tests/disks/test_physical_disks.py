@@ -8,6 +8,8 @@ from garage_lite.core.disk.fs.mounts import MEMORY, mount_point, shares_disk, st
 from garage_lite.core.disk.monitor import Disk, Measurement
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule
 from garage_lite.core.health.disks import DiskEvent, DiskRole
+from garage_lite.core.health.file_systems import Risk
+from garage_lite.server.volumes import file_system_warnings
 from garage_lite.web.admin.handlers.health_reports import _backups_beside_files
 from tests.disks.machine import HandClock, SystemFiles
 
@@ -112,3 +114,32 @@ def test_a_disk_that_is_unplugged_or_emptied_causes_no_warning(files):
 
     assert warned(files, ["/luks"], change=unplug) == []
     assert warned(files, ["/luks"], change=lambda d: d[1].note(DiskEvent.EMPTYING_FINISHED)) == []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param({}, id="hard disk"),
+        pytest.param({"queue/write_cache": "write back"}, id="with flushes"),
+        pytest.param({"queue/rotational": "0"}, id="SSD"),
+        pytest.param({"device/model": "Portable SSD T5"}, id="SSD that seems to rotate"),
+        pytest.param({"removable": "1"}, id="card reader"),
+        pytest.param({"device/vendor": "QEMU"}, id="virtual USB disk"),
+        pytest.param(None, id="not on USB"),
+    ],
+)
+def test_only_a_usb_hard_disk_without_flushes_is_named(tmp_path, change):
+    files = SystemFiles(tmp_path)
+    files.add_device("sda")
+    files.add_device("sda1", "sda")
+    files.add_device("dm-0", below=["sda1"], number="253:0")
+    files.mount("/data", "253:0", "ext4", "/dev/mapper/luks")
+    (device := tmp_path / "sys/devices/2-1:1.0/host0/target0:0:0/0:0:0:0").mkdir(parents=True)
+    (tmp_path / "sys/block/sda/device").symlink_to(device)
+    if change is not None:
+        files.write("/sys/devices/2-1:1.0/bInterfaceClass", "08\n")
+    facts = {"queue/write_cache": "write through", "queue/rotational": "1", "removable": "0"}
+    for name, text in (facts | {"device/model": "Elements 25A3   "} | (change or {})).items():
+        files.write(f"/sys/block/sda/{name}", f"{text}\n")
+    warning = (("/data",), "ext4 (USB Elements 25A3, /dev/sda)", Risk.NO_FLUSH)
+    assert file_system_warnings(files, ["/data"]) == [warning] * (change == {})

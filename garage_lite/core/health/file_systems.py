@@ -21,7 +21,7 @@ class Risk(Enum):
     OVERLAY = "overlay"
     """Usually the writable layer of a container, which is deleted with it."""
     NO_FLUSH = "no_flush"
-    """A mount option turns flushes off, or directories can't be synced."""
+    """A mount option turns flushes off, directories can't be synced, or a USB disk gets none."""
     UNVERIFIED = "unverified"
     """A server or a program receives the flushes, and the node can't see what it does with them."""
     ONLY_BACKUP = "only_backup"

@@ -32,6 +32,7 @@ _DISK_FILE_SYSTEMS: Final = frozenset(
 )
 MEMORY: Final = "memory"
 _IN_MEMORY: Final = re.compile(r"z?ram\d+")
+_NO_HARD_DISK: Final = re.compile(r"SSD|NVMe|Flash|SanDisk|QEMU|VBOX|Virtual", re.I)
 _LOOPS_MAX: Final = 3
 """An image can be mounted over its own folder, and then seems to hold itself."""
 _SMALL_READ: Final = 4096
@@ -242,6 +243,25 @@ def model(files: Files, device: str) -> str:
 
 def is_removable(files: Files, device: str) -> bool:
     return bool(device) and _text(files, f"/sys/block/{device}/removable", 2).startswith("1")
+
+
+def lacks_flushes(files: Files, drive: str) -> bool:
+    """Return whether a drive is a USB hard disk to which Linux sends no flushes. No disk is asked.
+
+    Linux calls a drive rotational unless it says otherwise, which few do over USB. Sticks and card
+    readers are removable, and most SSDs and virtual disks have a name that tells them apart.
+    """
+
+    def read(name: str) -> str:
+        return _text(files, f"/sys/block/{drive}/{name}", _SMALL_READ).strip()
+
+    return (
+        read("queue/write_cache") == "write through"
+        and read("queue/rotational") == "1"
+        and read("device/../../../bInterfaceClass") == "08"  # USB mass storage
+        and not is_removable(files, drive)
+        and not _NO_HARD_DISK.search(read("device/vendor") + model(files, drive))
+    )
 
 
 def _text(files: Files, path: str, size_max: int) -> str:

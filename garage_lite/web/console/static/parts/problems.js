@@ -51,7 +51,7 @@ export const ZoneWarnings = ({ warnings }) => warnings.map((warning) => html`
 
 /** A warning for each node that stores data on a file system that may lose it. */
 export const FileSystemWarnings = ({ warnings }) => warnings.map(({ node, name, paths, fileSystem, risk }) => html`
-  <${Notice} key=${node + paths} kind="warn" action=${risk === "only_backup"
+  <${Notice} key=${node + paths + fileSystem} kind="warn" action=${risk === "only_backup"
     ? html`<a href="/manual/guide/keep-safe" target="_blank">${t("shell.manual")}</a>`
     : html`<a href="/manual/durability#file-systems" target="_blank">${t("file_system.more")}</a>`}>
     <strong>${name}</strong> ${t(`file_system.${risk}`, { paths: paths.join(", "), fileSystem })}<//>`);

@@ -3,6 +3,7 @@ import { onNode, read, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Dialog } from "../../parts/dialog.js";
 import { useJobs } from "../../parts/job.js";
+import { FileSystemWarnings } from "../../parts/problems.js";
 import { ErrorNotice, Notice, ProgressBar, Spinner, Tag } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, dateTime, serverText, t } from "../../texts.js";
@@ -31,16 +32,18 @@ async function readDisks() {
 
 export function Disks() {
   const disks = useQuery(readDisks, [], POLL_SECONDS);
+  const troubles = useQuery(() => read("ListClusterTroubles"), [], POLL_SECONDS);
   const box = useJobs(() => request("/api/box/disk-job"));
   const job = box.data?.job;
-  const reload = () => Promise.all([disks.reload(), box.reload()]);
+  const reload = () => Promise.all([disks.reload(), troubles.reload(), box.reload()]);
   // The node stops for a part of the job, so failed requests are no news then.
   const isExpected = job?.state === "running";
   const { nodes = [], silent = [] } = disks.data ?? {};
   return html`
     ${job && html`<${BoxJob} job=${job} isOffline=${Boolean(disks.error)} reload=${reload} />`}
-    ${!isExpected && html`<${ErrorNotice} error=${disks.error} reload=${reload} />`}
+    ${!isExpected && html`<${ErrorNotice} error=${disks.error ?? troubles.error} reload=${reload} />`}
     ${!disks.data && !disks.error && html`<${Spinner} />`}
+    <${FileSystemWarnings} warnings=${troubles.data?.fileSystemWarnings ?? []} />
     ${nodes.map(
       (node) =>
         html`<${NodeDisks}
