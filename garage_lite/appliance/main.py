@@ -28,7 +28,13 @@ from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.card_copy import CardCopier
-from garage_lite.appliance.data_locations import DATA, METADATA, probe_location, suggest_locations
+from garage_lite.appliance.data_locations import (
+    DATA,
+    METADATA,
+    probe_location,
+    set_aside,
+    suggest_locations,
+)
 from garage_lite.appliance.disk_job import DiskJobRunner
 from garage_lite.appliance.disk_watch import DiskWatch
 from garage_lite.appliance.join import join_cluster
@@ -64,6 +70,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
@@ -90,7 +97,12 @@ from garage_lite.web.admin.api import NodeCall, Response
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
-from garage_lite.web.console.state.machine import ContinuedNode, DataLocation, SetupPlan
+from garage_lite.web.console.state.machine import (
+    ContinuedNode,
+    DataLocation,
+    HoldsOtherNode,
+    SetupPlan,
+)
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
 
 log = logging.getLogger(__name__)
@@ -419,14 +431,21 @@ class Appliance:
                 log.warning("The data disk's mount unit was not updated: %s", refused.message)
 
     async def abandon_node(self) -> None:
+        node = self._node  # One that starts during the wait below may have files.
         await self.disk_jobs.cancel()
         async with self._lock:
-            self.disk_watch.stop_waiting()
-            if self._running is None and self._files.exists(self._config_path):
+            progress = self._console_listeners.console.progress
+            assert progress is not None
+            await self.stop()
+            await progress.advance(WizardEvent.GIVEN_UP)
+            if self._files.exists(self._config_path):
                 write_errors(self._files, self._options.directory, {})
                 self._files.rename(self._config_path, f"{self._config_path}.old")
                 await asyncio.to_thread(self._files.sync_directory, self._options.directory)
             self.failure = ""
+            if node is not None:
+                for path in (*(d.path for d in node.config.data_dir), node.config.metadata_dir):
+                    await asyncio.to_thread(set_aside, self._files, path, node.key.node.hex())
 
     async def set_up(self, plan: SetupPlan) -> ContinuedNode | None:
         async with self._lock:
@@ -521,10 +540,11 @@ class Appliance:
         if invitation.inviter in {peer.node for peer in config.bootstrap_peers}:
             return
         if self._files.exists(f"{config.metadata_dir}/metalog"):
-            raise DataDirError(
-                f"{config.metadata_dir} holds the data of a node of another cluster. Remove that "
-                "disk, or set this box up in its own console."
+            text = (
+                "The disk holds the data of a node of another cluster. Continue with that node to"
+                " see its files. Erase the disk in the wizard only if you need none of them."
             )
+            raise HoldsOtherNode(coded("pairing.other_node", text))
         await join_cluster(config, invitation, self._files, self._entropy)
 
     def _is_joined(self, plan: SetupPlan) -> bool:

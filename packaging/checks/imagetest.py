@@ -355,7 +355,7 @@ def set_up(box: Box, code: str, **answers: str) -> None:
     shown = box.get("/setup/storage").body
     require(b":reused" in shown, "a Linux disk can't be used with its files")
     place = found(rb'value="(disk:sda-[0-9a-f]+)"', shown)
-    box.submit("storage", {"place": place, "erase-sda": "sda"})
+    box.submit("storage", {"place": place, "erase-sda": "sda", "password": box.password})
     box.submit("cluster", {"cluster": "new"})
     box.submit("place", {"name": "box", "zone": "home"})
     key = selftest.ACCESS_KEY

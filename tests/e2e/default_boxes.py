@@ -168,13 +168,15 @@ def start_cluster(page: Page, box: Box) -> None:
     claim(page, box, NAME)
     see_title(page, "storage.title")
     press(page, "setup.next")
-    see_title(page, "bucket.title")
+    see_title(page, "connect.title")
+    page.get_by_role("link", name=t("setup.options")).click()
+    page.locator("[name=purpose][value=backups]").check()
+    type_into(page, "bucket.name", "files")
     press(page, "bucket.make")
 
 
 def set_up(page: Page, box: Box) -> None:
     start_cluster(page, box)
-    page.get_by_text(t("setup.next_application")).click()
     press(page, "connect.test")
     expect(page.get_by_text(t("connect.works"))).to_be_visible()
     press(page, "connect.finish")
@@ -212,6 +214,5 @@ def open_first_files(page: Page, box: Box) -> None:
     claim(page, box, NAME)
     see_title(page, "storage.title")
     press(page, "setup.next")
-    press(page, "bucket.make")
     press(page, "setup.next_files")
     page.get_by_test_id("files").wait_for(state="attached")

@@ -214,6 +214,7 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         claim(page, box)
         page.get_by_role("radio", name="WD Elements").check()
         page.get_by_label("To erase this disk, type sdb").fill("sdb")
+        page.locator("[name=password]").fill(NEW_PASSWORD)
         press(page, "Next")
         expect(page.get_by_role("alert")).to_contain_text("holds a Garage Lite backup")
         assert machine.disks["sdb"].file_system == "exfat"

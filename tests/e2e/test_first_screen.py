@@ -166,7 +166,7 @@ def test_an_operator_finds_the_rest(browser, home, screen):
         look(page, f"overview-{screen}")
 
 
-def test_the_first_backup_is_five_clicks_from_power_on(browser, tmp_path):
+def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
     (tmp_path / "usb").mkdir()
     disks = SimDisk("sda", model="Samsung T7"), usb_disk(tmp_path / "usb")
     with running_box(tmp_path / "box", *disks) as (box, _), opened(browser) as (page, _):
@@ -174,12 +174,12 @@ def test_the_first_backup_is_five_clicks_from_power_on(browser, tmp_path):
         page.goto(box.url)
         person.type("Setup code", box.setup_code())
         person.type("New password", PASSWORD)
-        for name in ("Start", "Next", "Create bucket", "Set up a backup"):
+        for name in ("Start", "Next", "Set up a backup"):
             person.click(name)
         expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
         person.type("Password", PASSWORD)
         person.click("Save")
-        assert (person.clicks, person.typed) == (5, 3)
+        assert (person.clicks, person.typed) == (4, 3)
         read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
         follow(navigation(page), "Overview")

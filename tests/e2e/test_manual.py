@@ -79,6 +79,7 @@ def set_up(page, box):
     see(page, "Where should your data be stored?")
     page.get_by_role("radio", name="Samsung T7").check()
     press(page, "Next")
+    follow(page, "Encrypt your files, or set up an application")
     see(page, "What will you store first?")
     page.get_by_role("radio", name=re.compile("^Files")).check()
     type_into(page, "Bucket name", "family")

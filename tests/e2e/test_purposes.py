@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, opened, picture
-from tests.e2e.wizard_pages import ICON, box
+from tests.e2e.wizard_pages import ICON, box, open_options
 from tests.process import Key
 
 __all__ = ["box"]
@@ -22,13 +22,12 @@ def client_after_wizard(browser, box, purpose, name):
     with opened(browser) as (page, watched):
         watched.tolerated = [ICON]
         log_in(page, box, PASSWORD)
+        open_options(page)
         page.get_by_text("For a server application").click()
         page.locator(f"[name=purpose][value={purpose}]").check()
         page.locator("[name=bucket]").fill(name)
         picture(page, "purposes")
         page.locator("main form .button.primary").click()
-        if purpose == "files":
-            page.get_by_text("Connect an application").click()
         press(page, "Test the connection")
         expect(page.get_by_text("It works")).to_be_visible(**SLOW)
     key = json.loads(box.cli("json-api", "GetKeyInfo", '{"search": "GK", "showSecretKey": true}'))
@@ -37,7 +36,7 @@ def client_after_wizard(browser, box, purpose, name):
 
 def test_a_deleted_file_is_kept_for_30_days(browser, box):
     bucket = {"Bucket": "zoes-family-photos"}
-    with client_after_wizard(browser, box, "files", "Zoé’s Family Photos") as s3:
+    with client_after_wizard(browser, box, "backups", "Zoé’s Family Photos") as s3:
         s3.put_object(**bucket, Key="cat", Body=b"meow")
         s3.delete_object(**bucket, Key="cat")
         assert [each["Key"] for each in s3.list_object_versions(**bucket)["Versions"]] == ["cat"]

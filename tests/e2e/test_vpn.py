@@ -160,6 +160,8 @@ def test_what_is_set_up_at_home_works_through_the_vpn(world, tmp_path):
     press(page.get_by_role("dialog"), "save")
     expect(offer).to_have_count(0)
 
+    box.run("key", "create", "app").check_returncode()
+    box.run("bucket", "allow", "--read", "files", "--key", "app").check_returncode()
     (key,) = call(page, "/v2/ListKeys")
     page.goto(f"http://{NAME}/#/keys/{key['id']}")
     expect(page.locator("dl.facts").first).to_contain_text(

@@ -1,4 +1,4 @@
-"""Tests that a user without a shell can take a fresh appliance to its first stored object."""
+"""Tests that a user without a shell can take a fresh appliance to its first bucket."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.waiting import until
 
 __all__ = ["box"]
 
-CLICKS_MAX = 6
+CLICKS_MAX = 4
 TYPED_MAX = 2
 
 
-def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> None:
+def test_from_power_on_to_the_first_bucket(browser: Browser, box: Appliance) -> None:
     with opened(browser) as (page, _):
         person = Person(page, "wide")
         page.goto(f"{box.url}/#c={box.setup_code()}")
@@ -29,21 +29,19 @@ def test_from_power_on_to_the_first_object(browser: Browser, box: Appliance) -> 
         person.type("Folder", str(box.storage))
         person.clicks += 1
         person.click("Next")
-        person.see("What will you store first?")
-        expect(page.get_by_text("Step 3 of 4")).to_be_visible()
+        person.see("Start using your storage")
+        expect(page.get_by_text("Step 3 of 3")).to_be_visible()
         expect(page.get_by_text("per second")).to_be_visible()
-        expect(page.get_by_role("radio", name="Mastodon")).to_be_hidden()
-        person.click("Create bucket")
-        person.see("Start using your storage")
+        expect(page.get_by_role("main")).not_to_contain_text("bucket")
         expect(page.locator("button.primary")).to_have_text("Set up a backup")
-        page.get_by_text("Connect an application").click()
-        person.clicks += 1
-        person.click("Test the connection")
-        expect(page.get_by_role("status")).to_contain_text("It works")
-        assert person.clicks <= CLICKS_MAX and person.typed <= TYPED_MAX
-        person.see("Start using your storage")
         person.click("Finish")
+        assert person.clicks <= CLICKS_MAX and person.typed <= TYPED_MAX
         person.see("Your node is ready")
+        assert box.asked("ListKeys") == []
+        (bucket,) = box.asked("ListBucketsInfo")
+        assert (bucket["globalAliases"], bucket["versioning"]) == (["files"], "Enabled")
+        (rule,) = bucket["lifecycleRules"]
+        assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
         assert [role["zone"] for role in box.asked("GetClusterLayout")["roles"]] == ["Home"]
         limits = box.command("-c", str(box.config), "node", "limit")
         assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits

@@ -6,7 +6,7 @@ from playwright.sync_api import Browser, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
-from tests.e2e.wizard_pages import ICON, box, log_in, see
+from tests.e2e.wizard_pages import ICON, box, log_in, open_options, see
 
 __all__ = ["box"]
 
@@ -40,16 +40,17 @@ def test_it_goes_on_after_a_restart_in_another_browser(browser: Browser, box: Ap
         expect(page.get_by_label("Folder", exact=True)).to_have_value(str(box.storage))
         page.get_by_role("button", name="Next").click()  # must not start a node of its own
         see(page, "Start a cluster or join one?")
-        expect(page.get_by_text("Step 3 of 6")).to_be_visible()
+        expect(page.get_by_text("Step 3 of 5")).to_be_visible()
         page.get_by_role("button", name="Next").click()
         page.get_by_label("Location", exact=True).fill("home")
         page.get_by_role("button", name="Start the node").click()
-        see(page, "What will you store first?")
+        see(page, "Start using your storage")
         page.wait_for_load_state("networkidle")
         box.kill()
         box.start_with_node()
         page.goto(box.url)
-        see(page, "What will you store first?")
+        see(page, "Start using your storage")
+        open_options(page)
         vault = page.get_by_role("checkbox", name="against ransomware")
         expect(vault).to_be_hidden()
         page.get_by_role("radio", name="Backups").check()
@@ -78,7 +79,7 @@ def test_a_disk_that_is_gone_is_told_and_no_new_node_made(browser: Browser, box:
         page.get_by_role("radio", name="Another folder").check()
         page.get_by_label("Folder", exact=True).fill(str(box.storage))
         page.get_by_role("button", name="Next").click()
-        see(page, "What will you store first?")
+        see(page, "Start using your storage")
         page.wait_for_load_state("networkidle")
         box.stop()
         away = box.storage.rename(box.directory / "unplugged")
@@ -89,7 +90,7 @@ def test_a_disk_that_is_gone_is_told_and_no_new_node_made(browser: Browser, box:
         assert not box.storage.exists()
         away.rename(box.storage)
         page.get_by_role("button", name="Try again").click()
-        see(page, "What will you store first?")
+        see(page, "Start using your storage")
 
 
 def test_a_box_whose_disk_is_gone_for_good_is_set_up_again(
@@ -162,11 +163,14 @@ def test_french_by_keyboard_on_a_phone_in_dark_mode(browser: Browser, box: Appli
         page.keyboard.type("Nantes")
         press_until("button", "Démarrer le nœud")
         page.keyboard.press("Enter")
+        looked_at("Commencez à utiliser votre stockage")
+        press_until("link", "Chiffrer vos fichiers, ou configurer une application")
+        page.keyboard.press("Enter")
         looked_at("Que voulez-vous stocker en premier ?")
+        page.get_by_role("radio", name="Sauvegardes").press("Space")
         press_until("button", "Créer le bucket")
         page.keyboard.press("Enter")
         looked_at("Commencez à utiliser votre stockage")
-        page.get_by_text("Connecter une application").press("Enter")
         press_until("button", "Tester la connexion")
         page.keyboard.press("Enter")
         expect(page.get_by_role("status")).to_contain_text("Cela fonctionne")
@@ -180,6 +184,7 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
     with opened(browser) as (page, watched):
         watched.tolerated = ["favicon.ico"]
         log_in(page, box)
+        open_options(page)
         page.get_by_role("radio", name="Website").check()
         page.get_by_role("button", name="Create bucket").click()
         page.get_by_text("Mastodon", exact=True).click()

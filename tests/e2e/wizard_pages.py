@@ -27,6 +27,11 @@ def see(page: Page, title: str) -> None:
     page.wait_for_load_state()
 
 
+def open_options(page: Page) -> None:
+    page.get_by_role("link", name="Encrypt your files, or set up an application").click()
+    see(page, "What will you store first?")
+
+
 def log_in(page: Page, box: Appliance) -> None:
     page.goto(box.url)
     page.get_by_label("Password", exact=True).fill(PASSWORD)

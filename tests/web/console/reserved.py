@@ -45,7 +45,7 @@ ADMIN_ROUTES = """
     POST:/api/box/disk-job/cancel GET:/maintenance/remove POST:/maintenance/remove
     GET:/maintenance/back POST:/maintenance/back GET:/maintenance/retry POST:/maintenance/retry
     GET:/setup/backup GET:/setup/backup/generation GET:/setup/backup/passphrase GET:/setup/bucket
-    GET:/setup/backup/states
+    GET:/setup/backup/states GET:/maintenance/again POST:/maintenance/again
     GET:/setup/cluster GET:/setup/connect GET:/setup/done GET:/setup/place GET:/setup/restore
     GET:/setup/restoring GET:/setup/storage POST:/api/alerts/settings POST:/api/alerts/test
     POST:/api/backup/carried POST:/api/backup/carried-home POST:/api/backup/off

@@ -9,6 +9,7 @@ import pytest
 
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import DataDirError
+from garage_lite.privileged.protocol import HostDisk
 from garage_lite.web.console.handlers.snippets import (
     EXAMPLE_HOST,
     EXAMPLE_KEY,
@@ -24,7 +25,7 @@ from garage_lite.web.console.state.wizard_state import (
     WizardState,
 )
 from garage_lite.web.console.wizard.bucket import PURPOSES
-from garage_lite.web.console.wizard.storage import capacity_of
+from garage_lite.web.console.wizard.storage import capacity_of, default_place
 from tests.sim.harness.files import SimFiles
 
 WHERE = "/state"
@@ -46,7 +47,7 @@ async def test_it_goes_on_where_it_was() -> None:
     assert again.page() == "/setup/place"
     assert [page for page in PAGES if again.may_show(page)] == ["storage", "cluster", "place"]
     await again.advance(WizardEvent.LAID_OUT)
-    assert [page for page in PAGES if again.may_show(page)] == ["bucket"]
+    assert [page for page in PAGES if again.may_show(page)] == ["connect"]
     await again.save_drafts(bucket="files")
     assert again.page() == "/setup/connect"
     await again.advance(WizardEvent.FINISHED)
@@ -59,6 +60,35 @@ def test_a_damaged_state_is_told() -> None:
     replace_whole(files, WHERE, "setup.json", b'{"state": "lost", "drafts": {}}')
     with pytest.raises(DataDirError, match=r"setup\.json can't be read"):
         WizardProgress(files, WHERE)
+
+
+CARD = DataLocation("/card", 20 * GB, 32 * GB, "sd")
+SYSTEM = DataLocation("/system", 20 * GB, 32 * GB, "system")
+USED_CARD = DataLocation("/card", 20 * GB, 32 * GB, "sd", existing_node="ab")
+BOOT = HostDisk("mmcblk0", "mmcblk0", "", 32 * GB, "sd", "in_use", "ext4", "", None)
+BLANK = HostDisk("sda", "sda", "", 2000 * GB, "usb", "empty", "", "", None)
+
+
+@pytest.mark.parametrize("card", [CARD, SYSTEM, USED_CARD])
+def test_the_card_is_the_default_only_without_another_disk(card) -> None:
+    assert default_place([card], [BOOT]) == default_place([card], []) == card.path
+    assert default_place([card], None) == "", "the disks can't be listed"
+    for change, expected in (
+        ({}, "disk:sda"),
+        ({"state": "ours"}, "disk:sda"),
+        ({"state": "full"}, ""),
+        ({"state": "full", "reusable_bytes": GB}, ""),
+        ({"state": "in_use"}, ""),
+        ({"health": "failing"}, ""),
+        ({"kind": "sd"}, ""),
+    ):
+        assert default_place([card], [BOOT, BLANK._replace(**change)]) == expected, change
+    for facts, expected in (
+        ({}, "/usb"),
+        ({"problem": "permission"}, ""),
+        ({"unsafe_file_system": "exFAT"}, ""),
+    ):
+        assert default_place([card, DataLocation("/usb", GB, GB, "usb", **facts)], []) == expected
 
 
 def test_some_space_is_left_for_the_system() -> None:
@@ -124,6 +154,6 @@ async def test_the_default_path_returns_to_the_disk_until_the_node_runs() -> Non
     again = WizardProgress(files, WHERE)
     assert again.page() == "/setup/storage" and not again.may_show("cluster")
     await again.advance(WizardEvent.LAID_OUT)
-    assert again.page() == "/setup/bucket" and "place" not in again.pages
+    assert again.page() == "/setup/connect" and "place" not in again.pages
     await again.advance(WizardEvent.GIVEN_UP)
     assert "cluster" in again.pages, "a box that lost its disk is offered the recovery"

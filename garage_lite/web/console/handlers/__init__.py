@@ -15,9 +15,8 @@ traffic          data for the traffic charts
 host             the host's clock, Wi-Fi, name, power and support report
 addresses        an appliance's addresses for other nodes and for the console
 backups          the choice of a disk or folder for scheduled backups
-unused_disks     recommends an unused disk for backups
+unused_disks     recommends an unused disk for the files or for backups
 update           upload and installation of updates
 pairing          invitations and discovery of new machines
 pairing_client   the cluster's side of pairing
-pairing_server   the new machine's side of pairing
 """

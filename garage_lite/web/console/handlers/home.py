@@ -13,7 +13,7 @@ from garage_lite.web.console.state.context import AccessLevel, RequestContext, R
 from garage_lite.web.console.state.machine import Machine
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.static_files import static_response
-from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE, WizardEvent
+from garage_lite.web.console.state.wizard_state import PROGRESS_PAGE
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
@@ -102,9 +102,8 @@ async def retry(ctx: RequestContext) -> web.StreamResponse:
 
 async def restart_setup(ctx: RequestContext) -> web.StreamResponse:
     """Restart the wizard at the choice of a disk, for a node that does not start."""
-    machine, progress = ctx.console.machine, ctx.console.progress
-    if machine is not None and progress is not None and machine.failure and not _has_job(machine):
-        await progress.advance(WizardEvent.GIVEN_UP)
+    machine = ctx.console.machine
+    if machine and machine.failure and ctx.console.node is None and not _has_job(machine):
         await machine.abandon_node()
     return see_other("/")
 

@@ -12,6 +12,7 @@ import aiohttp
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.coded import coded, restored, shortened
 from garage_lite.core.wire.address import url_of
 from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
@@ -79,8 +80,9 @@ async def pair_with(
                 return name[:253]
             case {"error": None}:  # release 1225d80
                 return str(identity.get("hostname", ""))[:253]
-            case {"error": str() as error}:
-                raise Unavailable(f"The box can't join: {error[:500]}")
+            case {"error": str() as error, **more}:
+                why = shortened(restored(error, more.get("errorCode")), 500)
+                raise Unavailable(coded("pairing.failed", "The box can't join: {why}", why=why))
         raise WrongCode
 
 

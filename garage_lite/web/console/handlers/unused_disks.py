@@ -1,56 +1,82 @@
-"""Recommends an unused disk for backups, on a box that has none. This wakes no disk.
+"""Recommends an unused disk for the files that are on a box's card, or else for its first backup.
+This wakes no disk.
 
-GET /api/backup/suggestion    {"disk": {"name", "model", "kind", "size"} or null}
+GET /api/backup/suggestion    {"disk": {"name", "model", "kind", "size"}, "use", "page"}, where
+                              `use` is "files" or "backups"; or {"disk": null}
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from html import escape
-from typing import Final
+from typing import Any, Final
+from urllib.parse import urlencode
 
 from aiohttp import web
 
-from garage_lite.privileged.protocol import HostDisk, Refused
-from garage_lite.web.console.state.context import RequestContext, Route, as_json
+from garage_lite.core.disk.fs.mounts import mount_point, storage_of
+from garage_lite.privileged.protocol import Refused
+from garage_lite.web.console.state.context import Console, RequestContext, Route, as_json
 
 log = logging.getLogger(__name__)
 
+_BACKUP_PAGE: Final = "/#/settings/backups?disk="
 
-async def suggested_disk(ctx: RequestContext) -> HostDisk | None:
-    """Return the largest unused disk, if the node's files fit on it and have no backup."""
+
+async def _suggestion(ctx: RequestContext) -> dict[str, Any] | None:
+    """Return the largest unused disk and its use, if the node's files fit on it."""
     privileged, admin = ctx.console.privileged, ctx.node.admin
-    backups = admin.backups
-    if privileged is None or backups is None or backups.refusal or backups.record.destinations:
+    if privileged is None or ctx.console.machine is None:
         return None
+    paths = await ctx.machine.settings.data_directories()
+    card, card_bytes = await asyncio.to_thread(directory_on_card, ctx.console, paths)
+    backups = admin.backups
+    lacks_backup = not (backups is None or backups.refusal or backups.record.destinations)
     try:
-        disks = await privileged.unused_disks()
+        disks = await privileged.unused_disks() if card or lacks_backup else []
     except Refused as refused:
         log.warning("The unused disks can't be listed: %s", refused.message)
         return None
-    fitting = (disk for disk in disks if disk.size > admin.blocks.files.space.used_bytes)
-    return max(fitting, key=lambda disk: disk.size, default=None)
+    disk = max(disks, key=lambda disk: disk.size, default=None)
+    if disk is None or disk.size <= admin.blocks.files.space.used_bytes:
+        return None
+    found = {"disk": {name: getattr(disk, name) for name in ("name", "model", "kind", "size")}}
+    if card and disk.size > card_bytes:
+        return {**found, "use": "files", "page": f"/maintenance/move?{urlencode({'disk': card})}"}
+    return {**found, "use": "backups", "page": _BACKUP_PAGE + disk.name} if lacks_backup else None
+
+
+def directory_on_card(console: Console, paths: list[str]) -> tuple[str, int]:
+    """Return the one of `paths` that is on a memory card or is the wizard's folder on the system
+    disk, or "". Also return the size that another disk must exceed to be a better place."""
+    for path in paths:
+        is_card = any(name.startswith("mmcblk") for name in storage_of(console.files, path))
+        if is_card and console.files.exists(path):  # A missing disk's path leads to the card too.
+            return path, 0
+        is_own = path.startswith(f"{console.account.directory}/")
+        if is_own and mount_point(console.files, path) == "/":
+            return path, console.files.total_bytes("/")
+    return "", 0
 
 
 async def backup_page(ctx: RequestContext) -> str:
     """Return the address of the dialog that sets up a backup, on the suggested disk if any."""
-    disk = await suggested_disk(ctx)
-    return f"/#/settings/backups?disk={disk.name if disk else ''}"
+    found = await _suggestion(ctx)
+    return found["page"] if found and found["use"] == "backups" else _BACKUP_PAGE
 
 
-async def backup_advice(ctx: RequestContext) -> str:
+async def disk_advice(ctx: RequestContext) -> str:
     """Return the recommendation as HTML for the page that adds a data disk, or ""."""
-    if (disk := await suggested_disk(ctx)) is None:
+    if (found := await _suggestion(ctx)) is None:
         return ""
-    target = escape(f"/#/settings/backups?disk={disk.name}")
-    link = f'<a class="button small" href="{target}">{escape(ctx.t("backup.use_disk"))}</a>'
-    return f'<div class="notice warn"><p>{escape(ctx.t("backup.before_adding"))}</p>{link}</div>'
+    text, label = (escape(ctx.t(f"unused.{found['use']}_{part}")) for part in ("first", "action"))
+    link = f'<a class="button small" href="{escape(found["page"])}">{label}</a>'
+    return f'<div class="notice warn"><p>{text}</p>{link}</div>'
 
 
 async def show_suggestion(ctx: RequestContext) -> web.StreamResponse:
-    disk = await suggested_disk(ctx)
-    names = ("name", "model", "kind", "size")
-    return as_json({"disk": disk and {name: getattr(disk, name) for name in names}})
+    return as_json(await _suggestion(ctx) or {"disk": None})
 
 
 ROUTES: Final = (Route("GET", "/api/backup/suggestion", show_suggestion),)

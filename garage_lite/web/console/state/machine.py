@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.records import stored
@@ -18,6 +19,10 @@ from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.console.state.disk_job import DiskJobs
 
 GIB = 2**30
+
+
+class HoldsOtherNode(DataDirError):
+    """The machine can't join a cluster, because the chosen disk has a node of another one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,12 +299,18 @@ class Machine(Protocol):
         ...
 
     async def abandon_node(self) -> None:
-        """Move the configuration of a node that does not start aside, so that a new node can be set
-        up.
+        """Move the node's configuration aside, and restart the wizard. Raises OSError.
 
-        The old node's data is left in place. Raises OSError.
+        The data of a node that does not start is left in place. A running node is stopped, and its
+        directories are renamed, so that a new node can use its disks.
         """
         ...
+
+    async def release_disk(self, mount: str) -> bool:
+        """Unmount a disk if the wizard has mounted it there. Raises Refused."""
+        ...
+
+    def has_job(self) -> bool: ...
 
     @property
     def failure(self) -> str:

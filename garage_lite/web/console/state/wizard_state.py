@@ -40,7 +40,7 @@ class WizardEvent(Enum):
     RESTORED = "restored"
     """A backup has been restored, which replaces all further steps."""
     GIVEN_UP = "given up"
-    """The node's disk is permanently lost."""
+    """The owner starts again at the choice of a disk."""
 
 
 TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
@@ -64,15 +64,15 @@ TRANSITIONS: Final[Mapping[tuple[WizardState, WizardEvent], WizardState]] = {
     (WizardState.DONE, WizardEvent.JOINED): WizardState.DONE,
 }
 
-PAGES: Final = ("storage", "cluster", "place", "bucket", "connect")
+PAGES: Final = ("storage", "cluster", "place", "connect")
 """The pages after the claim page, which is the first step. The last one leads to /setup/done."""
-SHORT_PAGES: Final = ("storage", "bucket", "connect")
+SHORT_PAGES: Final = ("storage", "connect")
 """The default path, on which the first page starts a node of its own."""
 RESTORE_PAGE: Final = "/setup/restore"
 """Where a user who has chosen a backup continues."""
 PROGRESS_PAGE: Final = "/setup/restoring"
 """Replaces every step while a backup is being restored."""
-FIRST_WITH_NODE: Final = PAGES.index("bucket")
+FIRST_WITH_NODE: Final = PAGES.index("connect")
 
 
 class WizardProgress:
@@ -103,7 +103,7 @@ class WizardProgress:
         OSError.
         """
         state = TRANSITIONS[self.state, event]
-        if state is not self.state:
+        if state is not self.state or event is WizardEvent.GIVEN_UP:
             self.state = state
             if event is WizardEvent.GIVEN_UP:
                 self.drafts = {"more": "yes"}  # Its owner may want the lost node back.
@@ -133,7 +133,7 @@ class WizardProgress:
     def first_unfinished(self) -> int:
         """Return the index in PAGES of the first unfinished page."""
         if self.state is WizardState.HAS_LAYOUT:
-            return FIRST_WITH_NODE + ("bucket" in self.drafts)
+            return FIRST_WITH_NODE
         if "path" not in self.drafts or "cluster" not in self.pages:
             return 0
         return 1 if "cluster" not in self.drafts else 2
@@ -143,7 +143,7 @@ class WizardProgress:
         have not been applied yet."""
         index = PAGES.index(page)
         if self.state is WizardState.HAS_LAYOUT:
-            return FIRST_WITH_NODE <= index <= self.first_unfinished()
+            return index == FIRST_WITH_NODE
         return self.state is WizardState.CLAIMED and index <= self.first_unfinished()
 
     async def _store(self) -> None:

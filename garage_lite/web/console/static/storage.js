@@ -12,8 +12,8 @@ function show() {
   // The same rule as `capacity_of` in wizard/storage.py.
   const wanted = (free * share) / 100;
   const size = Math.max(wanted / 2, Math.min(wanted, free - Number(form.elements.share.dataset.left)));
-  if ("resumes" in place) hint.textContent = t("storage.share_kept");
-  else if (!free) hint.textContent = t("storage.share_of", { share });
+  hint.parentElement.hidden = form.elements.share.disabled = "noShare" in place;
+  if (!free) hint.textContent = t("storage.share_of", { share });
   else hint.textContent = t(size < wanted ? "storage.share_less" : "storage.share_is", { share, size: bytes(size) });
 }
 

@@ -11,7 +11,7 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.disks import DiskState
 from garage_lite.privileged.protocol import Refused
-from garage_lite.web.console.handlers.unused_disks import backup_advice
+from garage_lite.web.console.handlers.unused_disks import disk_advice
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import (
     button,
@@ -62,16 +62,16 @@ async def _disks_page(
     t = ctx.t
     tiles = "".join(
         disks.tile(ctx, disk, disks.CHOICE + disk.id == picked, holds_backup)
-        for disk in disks.usable_disks(disks.with_erasing(await disks.list_disks(ctx)))
+        for disk in disks.usable_disks(disks.with_erasing(await disks.list_disks(ctx) or []))
     )
     form = (
         '<form class="card stack wide" method="post" action="/disks"><fieldset class="stack">'
         f"<legend>{escape(t('machine.disk_choose'))}</legend>{tiles}</fieldset>"
-        f"{button(t('machine.disk_add'))}</form>"
+        f"{disks.erase_password(ctx)}{button(t('machine.disk_add'))}</form>"
     )
     body = (
         f"<p>{escape(t('machine.disk_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
-        f"{await backup_advice(ctx)}"
+        f"{await disk_advice(ctx)}"
         f"{form if tiles else notice(t('machine.disk_none'))}"
         f'<p><a href="/#/settings/disks">{escape(t("machine.back"))}</a></p>'
     )

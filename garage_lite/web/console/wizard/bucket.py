@@ -1,4 +1,4 @@
-"""Create the first bucket and its access key, configured for the intended use."""
+"""Creates the first bucket. An optional page offers encryption, and presets for applications."""
 
 from __future__ import annotations
 
@@ -17,9 +17,8 @@ from garage_lite.web.admin.handlers.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import perform
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.page import button, checkbox, field, see_other
-from garage_lite.web.console.wizard.steps import step, step_page
-from garage_lite.web.console.wizard.storage import disk_notices
+from garage_lite.web.console.state.page import button, checkbox, document, field, see_other
+from garage_lite.web.console.wizard.steps import step
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
@@ -69,14 +68,14 @@ _EXPIRY_RULE: Final[LifecycleRule] = {
 }
 
 
-@step("bucket")
+@step("connect")
 async def show(ctx: RequestContext) -> web.StreamResponse:
     purpose = ctx.progress.drafts.get("purpose", "files")
     name = ctx.progress.drafts.get("bucket", PURPOSES[purpose])
     return _page(ctx, purpose, name, encrypt=await _encrypts_new_buckets(ctx))
 
 
-@step("bucket")
+@step("connect")
 async def make(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     purpose = fields.get("purpose", "")
@@ -98,6 +97,15 @@ async def make(ctx: RequestContext) -> web.StreamResponse:
     return see_other(ctx.progress.page())
 
 
+async def make_default(ctx: RequestContext) -> None:
+    """Create the bucket for files, unless the owner has made a bucket. Raises AdminError."""
+    name, drafts = PURPOSES["files"], ctx.progress.drafts
+    is_taken = ctx.node.admin.catalog.buckets_named(name) and drafts.get("made") != name
+    if "bucket" not in drafts and not is_taken:
+        await _make(ctx, name, "files", vault=False)
+        await ctx.progress.save_drafts(bucket=name)
+
+
 def typed_name(text: str) -> str:
     """Turn "Family Photos" into family-photos, and a site's address into its domain, like
     `bucketName` in static/typed.js. A domain keeps its accents, and is refused for them."""
@@ -113,7 +121,7 @@ async def _encrypts_new_buckets(ctx: RequestContext) -> bool:
 
 
 async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) -> str:
-    """Create the bucket and its access key, and return the key's id.
+    """Create the bucket. Return the id of its new access key, or "" for files, which need none.
 
     Raises AdminError. A retry reuses the bucket that the first attempt created.
     """
@@ -142,6 +150,8 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
         if purpose == "website" and admin.features.may_store(Feature.WEBSITE_CACHE):
             body["websiteCacheSeconds"] = WEBSITE_CACHE_SECONDS
         await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": body}))
+    if purpose == "files":
+        return ""
     key = await perform(admin, ops.CreateKey({"name": name}))
     can_limit = admin.features.may_store(Feature.EXTENDED_GRANTS)
     permissions: ApiBucketKeyPerm = {"read": True, "write": True, "permanentDelete": not can_limit}
@@ -176,7 +186,6 @@ def _page(
     common, others = "".join(tiles[:HOUSEHOLD_PURPOSES]), "".join(tiles[HOUSEHOLD_PURPOSES:])
     is_open = list(PURPOSES).index(chosen) >= HOUSEHOLD_PURPOSES
     body = (
-        f"{'' if 'cluster' in ctx.progress.pages else disk_notices(ctx)}"
         f"<p>{escape(t('bucket.intro'))}</p>"
         '<form class="card stack wide" method="post" action="/setup/bucket">'
         f"<fieldset><legend>{escape(t('bucket.purpose'))}</legend>"
@@ -196,10 +205,10 @@ def _page(
         + f"<div>{checkbox('encrypt', t('bucket.encrypt'), checked=encrypt)}"
         + f'<p class="hint">{escape(t("bucket.encrypt_hint"))}</p></div>'
         + f"{button(t('bucket.make'))}</form>"
-        f'<form method="post" action="/setup/finish">{button(t("bucket.later"), "quiet")}</form>'
+        f'<p><a href="/setup/connect">{escape(t("setup.back"))}</a></p>'
     )
-    status = 400 if wrong else 200
-    return step_page(ctx, "bucket", body, status=status, scripts=("bucket.js",))
+    title, status = t("bucket.title"), 400 if wrong else 200
+    return document(ctx, title, body, status=status, scripts=("bucket.js",), back="/setup/bucket")
 
 
 ROUTES: Final = (

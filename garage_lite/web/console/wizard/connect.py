@@ -11,6 +11,7 @@ from aiohttp import web
 from garage_lite.core.home_network import Reach
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission, Versioning
+from garage_lite.core.model.lifecycle import KEPT_DAYS
 from garage_lite.outgoing.client import REQUEST_SECONDS, direct_route, new_session
 from garage_lite.outgoing.failures import FAILURES, describe_failure
 from garage_lite.web.admin.handlers.access_keys import existing_key
@@ -33,11 +34,12 @@ from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard import old_disk
+from garage_lite.web.console.wizard.bucket import make_default
 from garage_lite.web.console.wizard.steps import step, step_page
+from garage_lite.web.console.wizard.storage import disk_notices
 from garage_lite.web.s3.auth.signer import Signer
 
 _APPLICATION_BY_PURPOSE: Final = {
-    "files": "",
     "backups": "restic",
     "nextcloud": "nextcloud",
     "mastodon": "mastodon",
@@ -51,6 +53,8 @@ CONTENT: Final = b"If you can read this, it works.\n"
 
 @step("connect")
 async def test(ctx: RequestContext) -> web.StreamResponse:
+    if not ctx.progress.drafts.get("key"):
+        return see_other(ctx.progress.page())
     region, now_s = ctx.node.admin.facts.region, ctx.console.clock.now_us() // 1_000_000
     host = f"127.0.0.1:{ctx.machine.s3_port}"
     bucket, is_vault = ctx.progress.drafts["bucket"], bool(ctx.progress.drafts.get("vault"))
@@ -67,10 +71,12 @@ async def test(ctx: RequestContext) -> web.StreamResponse:
     return await _page(ctx, text, worked=not error)
 
 
-@step("bucket")
+@step("connect")
 async def finish(ctx: RequestContext) -> web.StreamResponse:
-    """End the setup, and open the console's page that the field `next` names, if any."""
-    address = (await _first_pages(ctx)).get((await ctx.form()).get("next", ""), "/setup/done")
+    """End the setup. With the field `next`, provide a first bucket and open the named page."""
+    if chosen := (await ctx.form()).get("next", ""):
+        await make_default(ctx)
+    address = (await _first_pages(ctx)).get(chosen, "/setup/done")
     await ctx.progress.advance(WizardEvent.FINISHED)
     return see_other(address)
 
@@ -98,7 +104,9 @@ async def _first_actions(ctx: RequestContext, *, is_first: bool) -> str:
     return (
         f'<form class="card stack" method="post" action="/setup/finish">'
         f"<p>{escape(t('setup.next_intro'))}</p>{choices}"
-        f'<p><a href="/manual/guide/phones" target="_blank">{guide}</a></p></form>'
+        f'<p><a href="/manual/guide/phones" target="_blank">{guide}</a></p>'
+        f'<p><button class="button" name="next" value="done">{escape(t("connect.finish"))}</button>'
+        "</p></form>"
     )
 
 
@@ -108,12 +116,17 @@ def _key(ctx: RequestContext) -> AccessKey:
 
 
 async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> web.Response:
+    if not ctx.progress.drafts.get("key"):
+        body = "" if "cluster" in ctx.progress.pages else disk_notices(ctx)
+        body += f"<p>{escape(ctx.t('setup.bin', days=KEPT_DAYS))}</p>"
+        if "bucket" not in ctx.progress.drafts:
+            body += f'<p><a href="/setup/bucket">{escape(ctx.t("setup.options"))}</a></p>'
+        return step_page(ctx, "connect", body + await _first_actions(ctx, is_first=True))
     url, reach = (await s3_endpoints(ctx))[0]
     t, access = ctx.t, bucket_access(ctx, url, _key(ctx), ctx.progress.drafts["bucket"])
     opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
     texts = "".join(_snippet(ctx, each, each.name == opened) for each in snippets(access))
-    is_for_files = ctx.progress.drafts.get("purpose") == "files"
-    test_button = button(t("connect.test"), "" if worked or is_for_files else "primary")
+    test_button = button(t("connect.test"), "" if worked else "primary")
     application = (
         f'<section class="card stack" aria-label="{escape(t("connect.access"))}">'
         f"<h2>{escape(t('connect.access'))}</h2><p>{escape(t('connect.intro'))}</p>"
@@ -121,13 +134,7 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
         f'<form method="post" action="/setup/test">{test_button}</form>{result}</section>'
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
     )
-    actions = await _first_actions(ctx, is_first=is_for_files or worked)
-    if is_for_files and not result:  # The result of a test must be in view.
-        summary = f"<summary>{escape(t('setup.next_application'))}</summary>"
-        body = f'{actions}<details>{summary}<div class="stack wide">{application}</div></details>'
-    else:
-        body = application + actions
-    body += f'<form method="post" action="/setup/finish">{button(t("connect.finish"), "")}</form>'
+    body = application + await _first_actions(ctx, is_first=worked)
     return step_page(ctx, "connect", body, scripts=("connect.js",))
 
 

@@ -13,6 +13,7 @@ from typing import Final
 from garage_lite.privileged.protocol import HostDisk, Refused
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.page import checkbox, field
+from garage_lite.web.console.wizard.offline_jobs import password_problem
 from garage_lite.web.i18n import size_text
 
 log = logging.getLogger(__name__)
@@ -33,15 +34,15 @@ FOLDER: Final = "garage-lite"
 """The name of the data directory on a disk."""
 
 
-async def list_disks(ctx: RequestContext) -> list[HostDisk]:
-    """Return the machine's disks, or an empty list if they cannot be listed."""
+async def list_disks(ctx: RequestContext) -> list[HostDisk] | None:
+    """Return the machine's disks, or None if the privileged service fails to list them."""
     if ctx.console.privileged is None:
         return []
     try:
         return await ctx.console.privileged.disks()
     except Refused as refused:
         log.warning("The disks can't be listed: %s", refused.message)
-        return []
+        return None
 
 
 def usable_disks(disks: Sequence[HostDisk]) -> list[HostDisk]:
@@ -67,8 +68,8 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     """Mount the chosen disk and return its data directory. The disk is formatted unless it is
     already a Garage Lite disk, or the choice is to keep its files.
 
-    Raises Refused, in particular if the disk holds data and `fields` do not confirm its name, or
-    if it holds a backup and they do not confirm that too.
+    Raises Refused, in particular if the disk holds data and `fields` lack its name or the password,
+    or if it holds a backup and they do not confirm that too.
     """
     privileged, id = ctx.console.require_privileged(), choice.removeprefix(CHOICE)
     id, _, mode = id.partition(":")
@@ -82,6 +83,8 @@ async def prepare_disk(ctx: RequestContext, choice: str, fields: Mapping[str, st
     else:
         typed = fields.get(f"{ERASE}{disk.name}", "").strip().lower()
         name = disk.name if typed == disk.name else ""
+        if name and (wrong := await password_problem(ctx, fields)):
+            raise Refused("password", wrong)
         if name and fields.get(HOLDS_BACKUP) != choice:
             await _refuse_backup_disk(ctx, disk)
         done = await privileged.call("format_disk", disk=id, confirmation=name)
@@ -93,6 +96,13 @@ async def _refuse_backup_disk(ctx: RequestContext, disk: HostDisk) -> None:
     found = [each for each in await ctx.machine.restorer.find(disk.name) if each.path]
     if found:
         raise Refused(HOLDS_BACKUP)
+
+
+def erase_password(ctx: RequestContext) -> str:
+    """Return the field for the password, which is shown while an option that erases is selected."""
+    attributes = 'type="password" autocomplete="current-password"'
+    markup = field("password", ctx.t("settings.password"), attributes)
+    return f'<div class="erase-password">{markup}</div>'
 
 
 def health_tag(ctx: RequestContext, disk: HostDisk | None) -> str:
@@ -119,16 +129,18 @@ def tile(ctx: RequestContext, disk: HostDisk, chosen: bool, holds_backup: bool) 
     t = ctx.t
     size = size_text(ctx.language, disk.size)
     text = t(f"disk.is_{disk.state}", size=size)
-    if disk.state == "full" and disk.holds:
+    if disk.id.endswith(ERASED):
+        text = t("disk.holds_node", size=size)
+    elif disk.state == "full" and disk.holds:
         text = t("disk.holds", size=size, what=disk.holds)
     name = disk.model or t(f"storage.kind_{disk.kind}")
     tags = health_tag(ctx, disk)
     if disk.kind == "sd":
         tags += f'<span class="tag warn">{escape(t("storage.sd"))}</span>'
+    below, state = "", " checked" * chosen + " data-no-share" * (disk.state != REUSED)
     if disk.state == "full":
         tags += f'<span class="tag bad">{escape(t("disk.erases"))}</span>'
-    below = ""
-    if disk.state == "full":
+        state += " data-erases"
         attributes = 'type="text" autocomplete="off" autocapitalize="none" spellcheck="false"'
         label, hint = t("disk.erase", disk=disk.name), t("disk.erase_hint")
         below = field(ERASE + disk.name, label, attributes, hint=hint)
@@ -137,7 +149,7 @@ def tile(ctx: RequestContext, disk: HostDisk, chosen: bool, holds_backup: bool) 
         below = f'<div class="erase">{below}</div>'
     return (
         f'<label class="choice"><input type="radio" name="place" value="{CHOICE}{escape(disk.id)}"'
-        f' data-free="{disk.size}"{" checked" if chosen else ""}><span class="stack tight">'
+        f' data-free="{disk.size}"{state}><span class="stack tight">'
         f"<strong>{escape(name)}</strong><span>{escape(text)}</span>"
         f'<span class="soft mono">{escape(disk.name)}</span>'
         f"{tag_row(tags)}</span></label>{below}"

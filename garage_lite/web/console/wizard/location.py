@@ -13,10 +13,10 @@ from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.console.state.context import RequestContext, Route
-from garage_lite.web.console.state.machine import SetupPlan
+from garage_lite.web.console.state.machine import HoldsOtherNode, SetupPlan
 from garage_lite.web.console.state.page import button, checkbox, field, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent
-from garage_lite.web.console.wizard import old_disk
+from garage_lite.web.console.wizard import old_disk, storage
 from garage_lite.web.console.wizard.steps import step, step_page
 
 NAME_LENGTH_MAX: Final = 60
@@ -53,6 +53,10 @@ async def start_node(ctx: RequestContext) -> web.StreamResponse:
         await old_disk.remember(ctx, await ctx.machine.set_up(plan))
         if drafts["offline"]:
             await ctx.node.admin.workers.variables.set(OFFLINE_READING, "1")
+    except HoldsOtherNode as error:
+        await ctx.progress.advance(WizardEvent.GIVEN_UP)
+        await ctx.machine.release_disk(plan.path.rpartition("/")[0])  # so that it can be erased
+        return await storage.show(ctx, wrong=ctx.message(error.message))
     except GarageLiteError as error:
         return _page(ctx, drafts, failure=error.message)
     if drafts.get("join"):

@@ -1,4 +1,4 @@
-"""The pages that repair an appliance's files, and show the result.
+"""The pages that repair an appliance's files and show the result, or set it up again.
 
 They are rendered by the server, because the node does not run meanwhile.
 """
@@ -12,7 +12,9 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.limits import GIB
 from garage_lite.core.workers.runtime.job import JobState
+from garage_lite.web.admin.handlers.statistics import stored_totals
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route
@@ -128,7 +130,42 @@ def _result(ctx: RequestContext, job: OfflineJob) -> str:
     )
 
 
+async def start_over(ctx: RequestContext) -> web.StreamResponse:
+    """Restart the wizard for a running node that is alone and has no files."""
+    machine, t, wrong = ctx.appliance, ctx.t, ""
+    if is_sent := ctx.request.method == "POST":
+        wrong = await password_problem(ctx, await ctx.form())
+    if obstacle := await _obstacle_to_starting_over(ctx):
+        body = notice(obstacle, "warn")
+    elif is_sent and not wrong:
+        await machine.abandon_node()
+        return see_other("/")
+    else:
+        body = (
+            f"<p>{escape(t('setup.again_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
+            '<form class="card stack wide" method="post">'
+            f"{password_field(ctx)}{button(t('setup.again'), 'danger')}</form>"
+        )
+    body += f'<p><a href="/">{escape(t("job.back"))}</a></p>'
+    status = 400 if is_sent else 200
+    return document(ctx, t("setup.again"), body, status=status, back=ctx.request.path)
+
+
+async def _obstacle_to_starting_over(ctx: RequestContext) -> str:
+    admin = ctx.node.admin
+    if not admin.layout.single_node or len(admin.up) > 1:
+        return ctx.t("setup.again_cluster")
+    if ctx.account is not None:  # Named accounts end with the node.
+        return ctx.t("setup.again_admin")
+    if any(totals := await stored_totals(admin)):
+        return ctx.t("setup.again_files", files=totals.objects)
+    is_busy = ctx.machine.has_job() or admin.blocks.files.space.used_bytes > GIB
+    return ctx.t("setup.again_busy") if is_busy else ""
+
+
 ROUTES: Final = (
+    Route("GET", f"{PAGE}/again", start_over),
+    Route("POST", f"{PAGE}/again", start_over, form=True),
     Route("GET", f"{PAGE}/repair", show_repair),
     Route("POST", f"{PAGE}/repair", repair, form=True),
 )

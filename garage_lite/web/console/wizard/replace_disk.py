@@ -97,7 +97,7 @@ async def show_replace(
         and not plan.data.startswith(f"{each.path}/")
         and not f"{each.path}/".startswith(f"{plan.disk}/")
     ]
-    found = disks.with_erasing(await disks.list_disks(ctx))
+    found = disks.with_erasing(await disks.list_disks(ctx) or [])
     holds_backup = confirm == disks.HOLDS_BACKUP
     choices = storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)
     if confirm == _FORCE:

@@ -101,7 +101,7 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
 
 async def _check_disk(ctx: RequestContext, backup: FoundBackup, choice: str) -> None:
     """Raise Refused before a whole disk is erased, if the restore could not use it."""
-    found = await disks.list_disks(ctx)
+    found = await disks.list_disks(ctx) or []
     for disk in (*found, *disks.usable_disks(found)):
         if disks.CHOICE + disk.id != choice:
             continue
@@ -138,11 +138,10 @@ async def _form(
         else as_target(place, backup)
         for place in await ctx.machine.locations()
     ]
-    found = [
-        disk._replace(state=disks.KEPT) if disk.state == "ours" else disk
-        for disk in await disks.list_disks(ctx)
-        if disk.name not in source
-    ]
+    listed = await disks.list_disks(ctx)
+    found = [d._replace(state=disks.KEPT) if d.state == "ours" else d for d in listed or []]
+    found = [d._replace(state="in_use") if d.name in source else d for d in found]
+    picked = picked or storage.default_place(places, None if listed is None else found)
     options, hint = "", t("restore.hint")
     if not backup.members:
         is_kept = backup.is_compromised or bool(ctx.progress.drafts.get("keep_password"))
@@ -159,6 +158,7 @@ async def _form(
         f"{notice(t('restore.cluster'), 'warn') if backup.members else ''}"
         f'<form class="card stack wide" method="post" action="{RESTORE_PAGE}">'
         f"{storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)}"
+        f"{disks.erase_password(ctx)}"
         f'<div class="stack">{options}<p class="hint">{escape(hint)}</p></div>'
         f"{button(t('restore.start'))}</form>"
         f'<p><a href="{back}">{escape(t("setup.back"))}</a></p>'

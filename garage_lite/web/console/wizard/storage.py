@@ -1,7 +1,8 @@
 """Second step: choose where the data is stored and how much of the space it may use.
 
 The page offers directories on mounted disks. If the privileged service is available, it also offers
-whole disks (disks.py), on which that service creates such a directory.
+whole disks (disks.py), on which that service creates such a directory. The ranks in this module
+decide for every page that preselects a data disk, and for pairing.
 
 By default, the form then starts a node of its own. It leads to the steps for a cluster if the user
 ticks the field `more`, if the disk already holds a node, or if it lacks the field `alone`, as the
@@ -42,10 +43,14 @@ PERCENT_MAX: Final = 95
 LEFT_BYTES_MIN: Final = 5 * 10**9
 """Space left free for the system, unless the disk is too small for that."""
 OTHER: Final = "other"
+SYSTEM_RANK: Final = 4
+"""Options from this rank on are the system disk and memory cards."""
 NO_PRESELECT_RANK: Final = 7
 """Options with this rank or a higher one are never preselected."""
 SLOW_BYTES_PER_SECOND: Final = 10_000_000
 """A slower disk cannot keep up with an ordinary Internet connection."""
+
+_Offers = dict[str, tuple[int, DataLocation | HostDisk]]
 
 
 @step("storage")
@@ -56,21 +61,21 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
     path = chosen_place(fields)
     share = fields.get("share", "")
     if not share.isdecimal() or not PERCENT_MIN <= int(share) <= PERCENT_MAX:
-        share = str(DEFAULT_PERCENT)
+        share = str(default_share(path))
     if path.startswith(disks.CHOICE):
         try:
             path = await disks.prepare_disk(ctx, path, fields)
         except Refused as refused:
             message = disk_error_text(ctx, refused)
             is_backup = refused.code == disks.HOLDS_BACKUP
-            return await _page(ctx, wrong=message, picked=path, holds_backup=is_backup)
+            return await show(ctx, wrong=message, picked=path, holds_backup=is_backup)
     if not is_folder(path):
         message = ctx.t("storage.no_path")
-        return await _page(ctx, wrong=message, picked=path)
+        return await show(ctx, wrong=message, picked=path)
     place = await ctx.machine.probe(path)
     if place.problem:
         message = ctx.t(f"storage.{place.problem}", path=path)
-        return await _page(ctx, wrong=message, picked=path)
+        return await show(ctx, wrong=message, picked=path)
     capacity = capacity_of(place, int(share))
     is_alone &= not place.existing_node
     await ctx.progress.save_drafts(
@@ -88,7 +93,7 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
         try:
             await ctx.machine.set_up(plan)
         except GarageLiteError as error:
-            return await _page(ctx, wrong=ctx.t("place.failed", why=error.message), picked=path)
+            return await show(ctx, wrong=ctx.t("place.failed", why=error.message), picked=path)
         await ctx.progress.advance(WizardEvent.LAID_OUT)
     return see_other(ctx.progress.page())
 
@@ -104,6 +109,12 @@ def disk_notices(ctx: RequestContext) -> str:
     return markup + (notice(ctx.t("replace.unwatched", why=why)) if why else "")
 
 
+def default_share(choice: str) -> int:
+    """Return the percentage for an option. A disk that holds nothing else is used almost fully."""
+    is_dedicated = choice.startswith(disks.CHOICE) and not choice.endswith(disks.REUSED)
+    return PERCENT_MAX if is_dedicated else DEFAULT_PERCENT
+
+
 def capacity_of(place: DataLocation, share: int) -> int:
     """Return the storage limit and layout capacity in bytes: `share` percent of the free space,
     leaving some for the system. static/storage.js shows the same figure."""
@@ -111,20 +122,21 @@ def capacity_of(place: DataLocation, share: int) -> int:
     return max(wanted // 2, min(wanted, place.free_bytes - LEFT_BYTES_MIN))
 
 
-async def _page(
+async def show(
     ctx: RequestContext, *, wrong: str = "", picked: str = "", holds_backup: bool = False
 ) -> web.Response:
     """Render the page. If the form is shown again, `picked` is the disk or directory that was
     selected."""
     t, places, found = ctx.t, await ctx.machine.locations(), await disks.list_disks(ctx)
-    before = picked or ctx.progress.drafts.get("path", "")
+    before = picked or ctx.progress.drafts.get("path") or default_place(places, found)
+    found = disks.with_erasing(found or [])
     share = ctx.progress.drafts.get("share", str(DEFAULT_PERCENT))
     body = (
         f'<p>{escape(t("storage.intro"))} <a href="{backup_choice.PATH}">'
         f"{escape(t('restore.link'))}</a></p>{notice(wrong, 'bad') if wrong else ''}"
         '<form class="card stack wide" method="post" action="/setup/storage">'
         f"{place_choices(ctx, places, found, before, holds_backup=holds_backup)}"
-        '<div class="field">'
+        f'{disks.erase_password(ctx)}<div class="field">'
         f'<label for="share">{escape(t("storage.share"))}</label>'
         f'<input type="range" id="share" name="share" min="{PERCENT_MIN}"'
         f' max="{PERCENT_MAX}" step="5"'
@@ -146,8 +158,8 @@ def place_choices(
     *,
     holds_backup: bool,
 ) -> str:
-    """Return the form's options, with `before` or else the best one selected. With `holds_backup`,
-    the selected disk gets the confirmation that its backup may be erased."""
+    """Return the form's options, with `before` or else the best dedicated disk selected. With
+    `holds_backup`, the selected disk gets the confirmation that its backup may be erased."""
     offers = _options(places, found)
     t, folder = ctx.t, ""
     if before in offers:
@@ -155,19 +167,19 @@ def place_choices(
     elif before and not before.startswith(disks.CHOICE):
         folder, chosen = before, OTHER
     else:
-        chosen = next(
-            (value for value, (rank, _) in offers.items() if rank < NO_PRESELECT_RANK), OTHER
-        )
+        chosen = "" if before else _best(offers, SYSTEM_RANK)
+    listed = sorted(offers.items(), key=lambda each: each[1][1].kind in ("system", "sd"))
     known = {disk.name: disk for disk in found}
     tiles = "".join(
         _tile(ctx, offer, value == chosen, known.get(offer.device))
         if isinstance(offer, DataLocation)
         else disks.tile(ctx, offer, value == chosen, holds_backup)
-        for value, (_, offer) in offers.items()
+        for value, (_, offer) in listed
     )
     return (
-        f'<fieldset class="stack"><legend>{escape(t("storage.where"))}</legend>{tiles}'
-        f'<label class="choice"><input type="radio" name="place" value="{OTHER}"'
+        f'<fieldset class="stack"><legend>{escape(t("storage.where"))}</legend>'
+        f"{'' if chosen or before else notice(t('storage.no_default'))}{tiles}"
+        f'<label class="choice"><input type="radio" name="place" value="{OTHER}" required'
         f"{' checked' if chosen == OTHER else ''}><span><strong>{escape(t('storage.elsewhere'))}"
         f'</strong><span class="soft">{escape(t("storage.elsewhere_hint"))}</span></span></label>'
         '<div class="other">'
@@ -191,11 +203,25 @@ def is_folder(path: str) -> bool:
     return path.startswith("/") and "\0" not in path and "/../" not in f"{path}/"
 
 
-def _options(
-    places: list[DataLocation], found: list[HostDisk]
-) -> dict[str, tuple[int, DataLocation | HostDisk]]:
+def default_place(places: list[DataLocation], found: list[HostDisk] | None) -> str:
+    """Return the option to use without asking, or "" if the owner must choose. It erases no file,
+    and is the system disk or a card only if the machine is known to have no other disk."""
+    has_other = (
+        found is None
+        or len(found) > 1
+        or any(disk.state != "in_use" for disk in found)
+        or any(place.kind in ("disk", "usb") for place in places)
+    )
+    return _best(_options(places, found or []), SYSTEM_RANK if has_other else NO_PRESELECT_RANK)
+
+
+def _best(offers: _Offers, below_rank: int) -> str:
+    return next((value for value, (rank, _) in offers.items() if rank < below_rank), "")
+
+
+def _options(places: list[DataLocation], found: list[HostDisk]) -> _Offers:
     """Return the options and their ranks by form value, best first."""
-    offers: dict[str, tuple[int, DataLocation | HostDisk]] = {
+    offers: _Offers = {
         **{place.path: (_location_rank(place), place) for place in places},
         **{disks.CHOICE + disk.id: (_disk_rank(disk), disk) for disk in disks.usable_disks(found)},
     }
@@ -209,13 +235,14 @@ def _location_rank(place: DataLocation) -> int:
         return NO_PRESELECT_RANK + 1
     if place.unsafe_file_system and not place.existing_node:
         return NO_PRESELECT_RANK
-    return 0 if place.existing_node else {"disk": 1, "usb": 1, "system": 4, "sd": 5}[place.kind]
+    rank = {"disk": 1, "usb": 1, "system": SYSTEM_RANK + 1, "sd": SYSTEM_RANK + 2}[place.kind]
+    return rank - bool(place.existing_node)
 
 
 def _disk_rank(disk: HostDisk) -> int:
     if disk.state in ("full", disks.KEPT, disks.REUSED) or disk.health == "failing":
         return NO_PRESELECT_RANK
-    return 0 if disk.state == "ours" else 6 if disk.kind == "sd" else 2
+    return 0 if disk.state == "ours" else SYSTEM_RANK + 2 if disk.kind == "sd" else 2
 
 
 def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk | None) -> str:
@@ -239,7 +266,7 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
         remark += f'<span class="error">{escape(text)}</span>'
     remark += disks.health_tag(ctx, disk)
     state = " disabled" if place.problem else " checked" if chosen else ""
-    state += " data-resumes" if place.existing_node else ""
+    state += " data-no-share" if place.existing_node else ""
     return (
         f'<label class="choice"><input type="radio" name="place" value="{escape(place.path)}"'
         f' data-free="{place.free_bytes}"{state}><span class="stack tight"><strong>{escape(name)}'
@@ -250,6 +277,6 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
 
 
 ROUTES: Final = (
-    Route("GET", "/setup/storage", step("storage")(_page)),
+    Route("GET", "/setup/storage", step("storage")(show)),
     Route("POST", "/setup/storage", choose, form=True),
 )

@@ -85,7 +85,7 @@ function NewVersion({ data }) {
 function Protection({ status, places, kit, isCluster }) {
   const link = html`<a class="button small" href=${to("advanced", "kit")}>${t("kit.title")}</a>`;
   return html`<${BackupSummary} status=${status} places=${places} isCluster=${isCluster} />
-    ${status?.destinations.length === 0 && html`<${UnusedDisk} />`}
+    <${UnusedDisk} />
     ${isCluster && kit && kit !== "current" && html`<${Notice} kind="warn" action=${link}>${t(`kit.${kit}`)}<//>`}`;
 }
 

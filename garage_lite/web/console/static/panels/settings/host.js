@@ -32,7 +32,8 @@ export function Host() {
         ${wifi && button("wifi")}<button class="button" onClick=${() => setOpen("rename")}>${t("machine.rename")}</button>
         ${button("restart")}${button("off")}
         <a class="button" href="/disks">${t("machine.disk_title")}</a>
-        <a class="button" href="/api/box/report" download>${t("machine.report")}</a></div>
+        <a class="button" href="/api/box/report" download>${t("machine.report")}</a>
+        <a class="button" href="/maintenance/again">${t("setup.again")}</a></div>
         <p class="hint">${t("machine.report_hint")}</p>`}`}<//>
     ${open === "rename" && html`<${FormDialog} title=${t("machine.rename_title")} action=${t("machine.rename_action")} close=${close} submit=${rename}>
       <${Field} label=${t("machine.name")} hint=${t("machine.name_hint")} name="hostname" required autofocus autocomplete="off" autocapitalize="none" spellcheck="false" /><//>`}

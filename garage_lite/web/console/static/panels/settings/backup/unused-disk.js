@@ -1,7 +1,6 @@
-// Recommends an unused disk for backups, on the overview of a node that has none.
+// Recommends an unused disk for the files on a card, or for a first backup.
 import { request, useQuery } from "../../../api.js";
 import { Notice } from "../../../parts/status.js";
-import { to } from "../../../router.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 
@@ -11,10 +10,10 @@ export const diskTitle = ({ model, kind, name }) =>
   `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
 
 export function UnusedDisk() {
-  const disk = useQuery(() => request("/api/backup/suggestion"), [], REFRESH_SECONDS).data?.disk;
+  const result = useQuery(() => request("/api/backup/suggestion"), [], REFRESH_SECONDS);
+  const { disk, use, page } = result.data ?? {};
   if (!disk) return null;
-  const target = to("settings", "backups", { disk: disk.name });
-  const link = html`<a class="button small" href=${target}>${t("backup.use_disk")}</a>`;
-  const text = t("backup.unused_disk", { name: diskTitle(disk), size: bytes(disk.size) });
-  return html`<${Notice} action=${link}>${text}<//>`;
+  const link = html`<a class="button small" href=${page}>${t(`unused.${use}_action`)}</a>`;
+  const text = t(`unused.${use}`, { name: diskTitle(disk), size: bytes(disk.size) });
+  return html`<${Notice} kind=${use === "files" ? "warn" : ""} action=${link}>${text}<//>`;
 }

@@ -18,18 +18,18 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.core.text.coded import coded, pack_codes
 from garage_lite.core.wire.pairing.protocol import seal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
+from garage_lite.privileged.protocol import Refused
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.credentials import require_home
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.machine import SetupPlan
 from garage_lite.web.console.state.wizard_state import WizardEvent
-
-CAPACITY_PERCENT: Final = 80
-"""The node's capacity and storage limit as a percentage of the free space."""
+from garage_lite.web.console.wizard import disks, storage
 
 
 async def identify(ctx: RequestContext) -> web.StreamResponse:
@@ -93,27 +93,42 @@ async def enter(ctx: RequestContext) -> web.StreamResponse:
         result = {"error": None, "name": display_name(admin, admin.facts.node)}
     except GarageLiteError as failure:
         result = {"error": failure.message}
-    reply = seal(key, b"B", result, console.entropy.token)
+    reply = seal(key, b"B", pack_codes(result), console.entropy.token)
     return as_json({"sealed": reply.hex()})
 
 
 async def _join(ctx: RequestContext, join: str, zone: str) -> None:
-    """Set up this machine on its best disk as a node of the cluster.
+    """Set up this machine as a node of the cluster.
 
     The console can still be claimed later with the setup code. Raises GarageLiteError.
     """
     progress, machine = ctx.progress, ctx.machine
-    location = next((each for each in await machine.locations() if not each.problem), None)
-    if location is None:
-        raise Unavailable("This box has no disk that could be used: set it up in its own console.")
-    capacity = location.free_bytes * CAPACITY_PERCENT // 100
+    path, capacity = await _prepare_default_place(ctx)
     # The owner chose this machine from a list of the names that are announced on the network.
     announced = ctx.console.mdns.host if ctx.console.mdns is not None else None
     name = announced.removesuffix(".local") if announced else machine.hostname
-    await machine.set_up(SetupPlan(location.path, capacity, zone or name, (name,), join))
+    await machine.set_up(SetupPlan(path, capacity, zone or name, (name,), join))
     await progress.advance(WizardEvent.JOINED)
     if ctx.console.mdns is not None:
         ctx.console.mdns.refresh_soon()
+
+
+async def _prepare_default_place(ctx: RequestContext) -> tuple[str, int]:
+    """Return the folder and the capacity that the wizard proposes. Raises Unavailable."""
+    found = await disks.list_disks(ctx)
+    path = choice = storage.default_place(await ctx.machine.locations(), found)
+    if any(disks.CHOICE + disk.id == choice and disk.state == "empty" for disk in found or ()):
+        try:
+            path = await disks.prepare_disk(ctx, choice, {})
+        except Refused as refused:
+            raise Unavailable(refused.message) from refused
+    if not storage.is_folder(path) or (place := await ctx.machine.probe(path)).problem:
+        text = (
+            "It has no empty, working disk. Open its own console, choose a disk there, and join"
+            " with an invitation."
+        )
+        raise Unavailable(coded("pairing.no_disk", text))
+    return path, storage.capacity_of(place, storage.default_share(choice))
 
 
 async def _require_pairable(ctx: RequestContext) -> str:
