@@ -31,12 +31,9 @@ _INLINE_TYPES: Final = frozenset(
 )
 _INLINE_TYPE_PREFIXES: Final = ("audio/", "video/")
 _AS_TEXT: Final = "text/plain; charset=utf-8"
-_PDF_HEADERS: Final = {
-    "Content-Security-Policy": "default-src 'none'; frame-ancestors 'self'",
-    "X-Frame-Options": "SAMEORIGIN",
-}
-"""The console shows a PDF in a frame. Not every browser starts its PDF viewer in a sandbox. The
-fixed content type and `nosniff` ensure that the content only ever reaches that viewer."""
+_PDF_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
+"""Not every browser starts its PDF viewer in a sandbox, and WebKit sizes its viewer with an inline
+style. The fixed content type and `nosniff` ensure that the content only reaches that viewer."""
 
 
 def inline_type(content_type: str, *, as_text: bool) -> str | None:
@@ -89,7 +86,7 @@ def _headers(file: File, query: Mapping[str, str]) -> list[tuple[str, str]]:
     shown = inline_type(kind, as_text=view == "text") if view else None
     headers = _safety(file, {} if view == "screen" else query)  # The JPEG may be possible later.
     if view == "pdf":
-        shown, headers = "application/pdf", headers | _PDF_HEADERS
+        shown, headers = "application/pdf", headers | {"Content-Security-Policy": _PDF_POLICY}
     if shown is None:
         name = file.key.decode("utf-8", "replace").rstrip("/").rpartition("/")[2]
         headers["Content-Disposition"] = attachment(name or "file")

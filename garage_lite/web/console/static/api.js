@@ -38,15 +38,18 @@ function parse(text) {
   return parsed.value;
 }
 
-/**
- * Send a request and return the parsed JSON response, or null if it is empty. With a `body`, the
- * default method is POST.
- */
-export async function request(path, { method, query = {}, body, signal, password } = {}) {
+/** Like `fetchOk`, and return the parsed JSON response, or null if it is empty. */
+export async function request(path, options) {
+  const text = await (await fetchOk(path, options)).text();
+  return text ? parse(text) : null;
+}
+
+/** Return the response to a request, or throw. With a `body`, the default method is POST. */
+export async function fetchOk(path, { method, query = {}, body, password, headers, ...options } = {}) {
   const known = Object.entries(query).filter(([, value]) => value !== undefined && value !== null);
   const address = known.length ? `${path}?${new URLSearchParams(known)}` : path;
-  const init = { method: method ?? (body === undefined ? "GET" : "POST"), signal, headers: consoleHeaders() };
-  if (body !== undefined) {
+  const init = { method: method ?? (body === undefined ? "GET" : "POST"), body, ...options, headers: { ...consoleHeaders(), ...headers } };
+  if (body !== undefined && !(body instanceof Blob)) {
     init.headers["Content-Type"] = "application/json";
     init.body = JSON.stringify(body);
   }
@@ -60,9 +63,8 @@ export async function request(path, { method, query = {}, body, signal, password
     throw new ApiError(0, "Unreachable", error.message);
   }
   noteOffline(response);
-  const text = await response.text();
-  if (response.ok) return text ? parse(text) : null;
-  throw responseError(response.status, text);
+  if (response.ok) return response;
+  throw responseError(response.status, await response.text());
 }
 
 /** Responses say whether the box has a quorum. The shell listens for changes. */

@@ -3,9 +3,12 @@
 // `fields` has `kind`, and either `keys` or `everything`: {folder, search, except}. See
 // objects/jobs.py for the others, and for what a job looks like.
 import { request } from "./api.js";
+import { emit, useEvent } from "./events.js";
 import { useEffect, useRef, useState } from "./view.js";
 
 const RETRY_MS = 3000;
+const QUIET_MS = 400;
+const changeTimers = new Map();
 /** The ids of the jobs that an open dialog shows. The list in the corner leaves them out. */
 export const inDialogs = new Set();
 
@@ -30,20 +33,14 @@ export const cancelJob = (job) => request(`/api/jobs/${job.id}/cancel`, { body: 
 
 export const dismissJob = (job) => request(`/api/jobs/${job.id}`, { method: "DELETE" });
 
-/** Tell the open lists that a job has changed files. */
-export const announceEnd = (job) => dispatchEvent(new CustomEvent("job-ended", { detail: job }));
-
-/** Call `changed` when a job in this bucket ends that no dialog shows. */
-export function useJobEnd(bucket, changed) {
-  const latest = useRef(changed);
-  latest.current = changed;
-  useEffect(() => {
-    const ended = ({ detail }) =>
-      [detail.bucketId, detail.toBucketId].includes(bucket) && latest.current();
-    addEventListener("job-ended", ended);
-    return () => removeEventListener("job-ended", ended);
-  }, [bucket]);
+/** Tell the open lists that a bucket's files have changed, once the changes pause. */
+export function announceChange(bucket) {
+  clearTimeout(changeTimers.get(bucket));
+  changeTimers.set(bucket, setTimeout(emit, QUIET_MS, `files-changed ${bucket}`));
 }
+
+/** Call `changed` after an upload to this bucket, or a job in it that no dialog shows. */
+export const useJobEnd = (bucket, changed) => useEvent(`files-changed ${bucket}`, () => changed());
 
 /**
  * Return {job, start, reset}. `start(bucket, fields)` throws if the node refuses. `job` is then kept
@@ -88,5 +85,5 @@ export function useFolderJob(ended) {
 }
 
 function release(id) {
-  if (inDialogs.delete(id)) dispatchEvent(new Event("job-started"));
+  if (inDialogs.delete(id)) emit("job-started");
 }

@@ -1,6 +1,7 @@
 // Routing by URL fragment. `#/buckets/ab12/files?at=photos/` is parsed into {parts: ["buckets",
 // "ab12", "files"], query: URLSearchParams}.
-import { useLayoutEffect, useState } from "./view.js";
+import { useEvent } from "./events.js";
+import { useState } from "./view.js";
 
 export function parseRoute(hash = location.hash) {
   const [path, query = ""] = hash.replace(/^#\/?/, "").split("?", 2);
@@ -30,10 +31,6 @@ export const go = (...parts) => location.assign(to(...parts));
 /** Return the current route, and render again after each navigation. */
 export function useRoute() {
   const [route, setRoute] = useState(parseRoute);
-  useLayoutEffect(() => {
-    const moved = () => setRoute(parseRoute());
-    addEventListener("hashchange", moved);
-    return () => removeEventListener("hashchange", moved);
-  }, []);
+  useEvent("hashchange", () => setRoute(parseRoute()));
   return route;
 }

@@ -4,8 +4,9 @@
 // browser/conflict.js) to queued, and ends as done, skipped or failed. The key of an empty folder
 // ends with a slash.
 import { ApiError, consoleHeaders, request, responseError } from "./api.js";
+import { emit, useEvent } from "./events.js";
+import { announceChange } from "./folder-jobs.js";
 import { t } from "./texts.js";
-import { useEffect, useState } from "./view.js";
 
 const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
 const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
@@ -17,7 +18,6 @@ const CANCEL_MS = 3000;
 export const queue = { items: [], isPaused: false, away: null, question: null };
 const waiting = new Set();
 const running = new Set();
-const listeners = new Set();
 const slotQueue = [];
 let freeSlots = CONCURRENCY;
 let notifyTimer = null;
@@ -27,18 +27,13 @@ let retries = 0;
 export function notify() {
   notifyTimer ??= setTimeout(() => {
     notifyTimer = null;
-    for (const listener of listeners) listener({});
+    emit("uploads-changed");
   }, 150);
 }
 
 /** Return the items, and render again when they change. */
 export function useUploads() {
-  const [, listener] = useState();
-  useEffect(() => {
-    listeners.add(listener);
-    listener({});
-    return () => listeners.delete(listener);
-  }, []);
+  useEvent("uploads-changed");
   return queue.items;
 }
 
@@ -85,6 +80,7 @@ async function run(item) {
 
 function succeed({ bucket, key, file }, stored) {
   retries = 0;
+  announceChange(bucket);
   import("./panels/bucket/browser/thumbnails.js")
     .then(({ keepUploaded }) => keepUploaded(bucket, key, file, stored))
     .catch(console.warn);

@@ -1,7 +1,8 @@
 // The progress and the report of a job on files, in its dialog and in the list in the corner.
 import { request } from "../api.js";
+import { emit } from "../events.js";
 import {
-  announceEnd,
+  announceChange,
   cancelJob,
   dismissJob,
   inDialogs,
@@ -123,7 +124,7 @@ function useJobList() {
         active = new Set(found.filter(isActive).map(({ id }) => id));
         isDue = active.size > 0;
         setJobs(found.filter((job) => isActive(job) || (job.isOwn && !isClean(job))));
-        ended.forEach(announceEnd);
+        ended.flatMap((job) => [job.bucketId, job.toBucketId]).forEach(announceChange);
         clean.forEach((job) => toast(doneText(job)));
         await Promise.all(clean.map(dismissJob));
       } catch (error) {
@@ -153,7 +154,7 @@ export function JobList() {
   const replacing = (job) => async (bucket, fields) => {
     await startJob(bucket, fields);
     await dismissJob(job);
-    dispatchEvent(new Event("job-started"));
+    emit("job-started");
   };
   return (
     jobs.length > 0 &&

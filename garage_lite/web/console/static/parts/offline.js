@@ -1,5 +1,5 @@
 // The banner of a box that has no quorum.
-import { consoleHeaders, request, responseError, useQuery } from "../api.js";
+import { fetchOk, request, useQuery } from "../api.js";
 import { to } from "../router.js";
 import { dateTime, t } from "../texts.js";
 import { html, useEffect } from "../view.js";
@@ -11,12 +11,7 @@ const SECONDS = 5;
 /** A browser does not say why a download failed, so ask for the same file and show the error. */
 function explainDownload({ target }) {
   const link = target.closest("a[download][href*='/content?']");
-  if (!link) return;
-  withToast(async () => {
-    const response = await fetch(link.href, { headers: consoleHeaders() });
-    if (!response.ok) throw responseError(response.status, await response.text());
-    await response.body.cancel();
-  });
+  if (link) withToast(async () => (await fetchOk(link.href)).body.cancel());
 }
 
 export function OfflineBanner({ obstacle, since }) {

@@ -1,18 +1,15 @@
 // Toasts: short messages in a corner that screen readers announce and that disappear by themselves.
 import { errorText } from "../api.js";
+import { emit, useEvent } from "../events.js";
 import { t } from "../texts.js";
-import { html, useEffect, useState } from "../view.js";
+import { html, useState } from "../view.js";
 import { Icon } from "./icon.js";
 
 const SECONDS = 6;
-const listeners = new Set();
 let last = 0;
 
 /** Show a toast. One of `kind` "bad" stays until the user closes it or leaves the page. */
-export function toast(text, kind = "good") {
-  const one = { id: ++last, text, kind };
-  for (const listener of listeners) listener(one);
-}
+export const toast = (text, kind = "good") => void emit("toast", { id: ++last, text, kind });
 
 /**
  * Run `action`, then show `done` on success or the error on failure. Return whether it succeeded.
@@ -34,19 +31,11 @@ export const reloadAfter = (request, reload, done) => withToast(() => request.th
 export function Toasts() {
   const [shown, setShown] = useState([]);
   const drop = (id) => setShown((now) => now.filter((one) => one.id !== id));
-  useEffect(() => {
-    const show = (one) => {
-      setShown((now) => [...now.slice(-3), one]);
-      if (one.kind !== "bad") setTimeout(drop, SECONDS * 1000, one.id);
-    };
-    const dropErrors = () => setShown((now) => now.filter((one) => one.kind !== "bad"));
-    listeners.add(show);
-    addEventListener("hashchange", dropErrors);
-    return () => {
-      listeners.delete(show);
-      removeEventListener("hashchange", dropErrors);
-    };
-  }, []);
+  useEvent("toast", ({ detail: one }) => {
+    setShown((now) => [...now.slice(-3), one]);
+    if (one.kind !== "bad") setTimeout(drop, SECONDS * 1000, one.id);
+  });
+  useEvent("hashchange", () => setShown((now) => now.filter((one) => one.kind !== "bad")));
   return html`<div class="toasts" role="status" aria-live="polite">${shown.map((one) => html`
     <div key=${one.id} class="toast ${one.kind}"><span>${one.text}</span>
       <button class="button quiet icon small" aria-label=${t("close")} onClick=${() => drop(one.id)}><${Icon} name="close" /></button>

@@ -8,7 +8,7 @@ import { mediaKind } from "../../photos/kinds.js";
 import { t } from "../../texts.js";
 import { isReadOnly, mayWrite, mayWriteBelow } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
-import { adderTo, DropZone, UploadWatcher } from "./browser/adding.js";
+import { adderTo, DropZone } from "./browser/adding.js";
 import { useBackToClose } from "./browser/back.js";
 import { downloadArchive } from "./browser/content.js";
 import { useExistingFolder } from "./browser/folder-names.js";
@@ -94,7 +94,6 @@ export function Tab({ bucket, query, reload }) {
       ${isEmpty && !search && folder.hasHidden && html`<p class="hint">${t("browser.system_files")}</p>`}
       <${More} list=${folder} />
     <//>
-    <${UploadWatcher} bucket=${bucket.id} changed=${renew} />
     ${
       isCovered &&
       html`<${Dialogs} key=${dialog.name}

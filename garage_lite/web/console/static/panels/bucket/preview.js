@@ -1,19 +1,21 @@
 // The dialog for a file that is no photo or video: preview, download, share and delete. Content never
 // runs in the console: audio uses a media element, a PDF goes to the browser's own viewer, and
 // everything else is shown as text.
-import { consoleHeaders, responseError } from "../../api.js";
+import { fetchOk, useQuery } from "../../api.js";
+import { useEvent } from "../../events.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { mediaKind } from "../../photos/kinds.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { isReadOnly } from "../../user.js";
-import { html, useEffect, useLayoutEffect, useState } from "../../view.js";
-import { contentOf, kindOf } from "./browser/content.js";
+import { html, useEffect, useState } from "../../view.js";
+import { contentOf } from "./browser/content.js";
 import { decodeText } from "./browser/decode.js";
 import { baseName, isFolder } from "./browser/folder.js";
 
 const TEXT_BYTES = 64 * 1024;
+const AUDIO = /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i;
 /** The arrow keys have their own meaning in these elements. */
 const USES_ARROWS = "audio, input";
 
@@ -27,20 +29,9 @@ export function Preview({ bucket, object, folder, open, close }) {
   useEffect(() => {
     if (index >= 0 && !next && folder.hasMore && !folder.error) folder.more();
   }, [object.key, folder.hasMore]);
-  useLayoutEffect(() => {
-    const pressed = (event) => {
-      if (
-        event.altKey ||
-        event.ctrlKey ||
-        event.metaKey ||
-        event.shiftKey ||
-        event.target.closest?.(USES_ARROWS)
-      )
-        return;
-      show({ ArrowLeft: previous, ArrowRight: next }[event.key]);
-    };
-    addEventListener("keydown", pressed);
-    return () => removeEventListener("keydown", pressed);
+  useEvent("keydown", ({ key, target, altKey, ctrlKey, metaKey, shiftKey }) => {
+    if (altKey || ctrlKey || metaKey || shiftKey || target.closest?.(USES_ARROWS)) return;
+    show({ ArrowLeft: previous, ArrowRight: next }[key]);
   });
   const step = (entry, text) =>
     html`<button class="button small" aria-disabled=${entry ? "false" : "true"}
@@ -72,36 +63,28 @@ export function Preview({ bucket, object, folder, open, close }) {
 
 function Content({ bucket, object }) {
   const [broken, setBroken] = useState(false);
-  const kind = kindOf(object.key);
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
-  if (!kind) return html`<${Text} bucket=${bucket} object=${object} />`;
+  // Phones show a PDF in a frame only in part, or not at all.
+  if (/\.pdf$/i.test(object.key))
+    return html`<p class="look"><a class="button" href=${contentOf(bucket, object.key, "pdf")}
+      target="_blank">${t("browser.open_pdf")}</a></p>`;
+  if (!AUDIO.test(object.key)) return html`<${Text} bucket=${bucket} object=${object} />`;
   if (broken) return html`<p class="look soft">${t("browser.broken")}</p>`;
-  if (kind === "pdf") {
-    if (!navigator.pdfViewerEnabled)
-      return html`<p class="look soft">${t("browser.no_pdf_viewer")}</p>`;
-    return html`<iframe class="look-pdf" src="${contentOf(bucket, object.key, "pdf")}#navpanes=0"
-      title=${sanitizeName(object.key)}></iframe>`;
-  }
   const source = contentOf(bucket, object.key, "media");
   const failed = () => setBroken(true);
   return html`<div class="look"><audio src=${source} controls preload="metadata" onError=${failed} /></div>`;
 }
 
 function Text({ bucket, object }) {
-  const [shown, setShown] = useState({});
   const isCut = object.size > TEXT_BYTES;
-  useEffect(() => {
-    const load = async () => {
-      const headers = { ...consoleHeaders(), Range: `bytes=0-${TEXT_BYTES - 1}` };
-      const response = await fetch(contentOf(bucket, object.key, "text"), { headers });
-      if (!response.ok) throw responseError(response.status, await response.text());
-      setShown({ text: decodeText(new Uint8Array(await response.arrayBuffer()), isCut) });
-    };
-    load().catch((error) => setShown({ error }));
+  const { data: text, error } = useQuery(async (signal) => {
+    const headers = { Range: `bytes=0-${TEXT_BYTES - 1}` };
+    const response = await fetchOk(contentOf(bucket, object.key, "text"), { headers, signal });
+    return decodeText(new Uint8Array(await response.arrayBuffer()), isCut);
   }, []);
-  if (shown.error) return html`<${ErrorNotice} error=${shown.error} />`;
-  if (shown.text === undefined) return html`<${Spinner} />`;
-  if (shown.text === null) return html`<p class="look soft">${t("preview.none")}</p>`;
-  return html`<pre class="look-text" tabindex="0" aria-label=${object.key}>${shown.text}</pre>
+  if (error) return html`<${ErrorNotice} error=${error} />`;
+  if (text === undefined) return html`<${Spinner} />`;
+  if (text === null) return html`<p class="look soft">${t("preview.none")}</p>`;
+  return html`<pre class="look-text" tabindex="0" aria-label=${object.key}>${text}</pre>
     ${isCut && html`<p class="soft small-text">${t("preview.begins", { size: bytes(TEXT_BYTES) })}</p>`}`;
 }

@@ -1,6 +1,6 @@
 // Updates the program: uploads a signed file for verification, then installs it after the user has
 // entered the password.
-import { ApiError, consoleHeaders, request, responseError, useQuery } from "../../api.js";
+import { ApiError, fetchOk, request, useQuery } from "../../api.js";
 import { FormDialog, Password } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
@@ -20,7 +20,7 @@ export function Update() {
     event.target.value = "";
     if (!file) return;
     setBusy(t("update.checking"));
-    const isGood = await withToast(() => upload(file));
+    const isGood = await withToast(() => fetchOk("/api/update", { method: "PUT", body: file }));
     await result.reload();
     setBusy("");
     setConfirming(isGood);
@@ -46,11 +46,6 @@ export function Update() {
       ${ready && confirming && html`<${FormDialog} title=${t("update.ready", { version: ready })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${begin(ready)}>
         <p>${t("update.start_hint")} ${t("update.goes_back")}</p>
         <${Password} /><//>`}`}<//></section>`;
-}
-
-async function upload(file) {
-  const response = await fetch("/api/update", { method: "PUT", body: file, headers: consoleHeaders() });
-  if (!response.ok) throw responseError(response.status, await response.text());
 }
 
 /**

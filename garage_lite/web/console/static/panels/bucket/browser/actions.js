@@ -9,7 +9,7 @@ import { baseName, isFolder, parentOf } from "./folder.js";
 import { isGiven } from "./given.js";
 
 /** `open(name, entry)` replaces the menu with another dialog. `archive(folder)` downloads a folder. */
-export function Actions({ bucket, entry, open, archive, close }) {
+export function Actions({ bucket, object: entry, open, archive, close }) {
   const { key } = entry;
   const item = (dialog, icon, text, style = "") => html`
     <button class="button quiet ${style}" onClick=${() => open(dialog, entry)}><${Icon} name=${icon} />${t(text)}</button>`;

@@ -5,8 +5,7 @@ import { withTexts } from "../../../parts/lazy.js";
 import { Spinner } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { t } from "../../../texts.js";
-import { useUploads } from "../../../uploads.js";
-import { html, useEffect, useRef, useState } from "../../../view.js";
+import { html, useRef, useState } from "../../../view.js";
 
 let previous;
 
@@ -59,28 +58,4 @@ export function DropZone({ drop, children }) {
   return html`<div class="drop stack ${over ? "over" : ""}" onDragOver=${moved} onDragLeave=${left} onDrop=${dropped}>
     ${reading > 0 && html`<${Spinner} text=${t("files.reading")} />`}
     ${children}${over && html`<div class="drop-hint"><${Icon} name="up" />${t("files.drop")}</div>`}</div>`;
-}
-
-/**
- * Call `changed` whenever more uploads to this bucket have finished. Renders nothing.
- *
- * This is a separate component because every user of `useUploads` renders again on each progress
- * update, which would be too slow for a long file list.
- */
-export function UploadWatcher({ bucket, changed }) {
-  const done = useUploads().filter(
-    (item) => item.bucket === bucket && item.state === "done",
-  ).length;
-  const before = useRef(done);
-  const latest = useRef(changed); // the folder or search may change before the timer fires
-  latest.current = changed;
-  useEffect(() => {
-    if (done === before.current) return undefined;
-    const timer = setTimeout(() => {
-      before.current = done;
-      latest.current();
-    }, 400);
-    return () => clearTimeout(timer);
-  }, [done]);
-  return null;
 }

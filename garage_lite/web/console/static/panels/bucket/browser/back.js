@@ -2,6 +2,7 @@
 //
 // Closing the preview in another way leaves that entry in place, because `history.back()` is
 // asynchronous and could undo the user's next click. The next preview reuses it, and Back skips it.
+import { useEvent } from "../../../events.js";
 import { useLayoutEffect, useRef } from "../../../view.js";
 
 const [FOLDER, PREVIEW] = ["folder", "preview"];
@@ -16,13 +17,11 @@ export function useBackToClose(dialog, close) {
       history.pushState(PREVIEW, "");
       left.current = location.href;
     }
-    const moved = () => {
-      const isBack = history.state === FOLDER && left.current === location.href;
-      left.current = previewAddress();
-      if (isBack && dialog) close();
-      else if (isBack) history.back();
-    };
-    addEventListener("popstate", moved);
-    return () => removeEventListener("popstate", moved);
   }, [dialog]);
+  useEvent("popstate", () => {
+    const isBack = history.state === FOLDER && left.current === location.href;
+    left.current = previewAddress();
+    if (isBack && dialog) close();
+    else if (isBack) history.back();
+  });
 }

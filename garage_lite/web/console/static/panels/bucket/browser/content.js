@@ -1,16 +1,8 @@
-// The addresses of a file's content, its kind, and downloads of archives.
+// The addresses of a file's content, and downloads of archives.
 import { request } from "../../../api.js";
 import { element } from "../../../photos/dom.js";
 import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
-
-const KINDS = {
-  audio: /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i,
-  pdf: /\.pdf$/i,
-};
-
-/** Return a key of KINDS, or undefined for a photo, a video or a file that may be text. */
-export const kindOf = (key) => Object.keys(KINDS).find((kind) => KINDS[kind].test(key));
 
 export const contentOf = (bucket, key, view) =>
   `/api/objects/${bucket}/content?${new URLSearchParams({ key, ...(view && { view }) })}`;

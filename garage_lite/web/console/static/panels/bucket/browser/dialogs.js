@@ -20,23 +20,13 @@ import { PhotoViewer, ResumedViewer } from "./photo-viewer.js";
  * count}: all entries of the folder or search, other than the keys in `except`.
  */
 export function Dialogs({ name, entry, keys, everything, isResumed, ...shared }) {
-  const { bucket, close, changed } = shared;
-  if (isResumed) return html`<${ResumedViewer} ...${shared} object=${entry} />`;
-  if (name === "preview")
-    return html`<${mediaKind(entry) ? PhotoViewer : Preview} ...${shared} object=${entry} />`;
-  if (name === "actions") return html`<${Actions} ...${shared} entry=${entry} />`;
-  if (name === "share")
-    return html`<${ShareDialog} bucket=${bucket} object=${entry} close=${close} />`;
-  if (name === "history")
-    return html`<${HistoryDialog} bucket=${bucket} name=${entry.key} close=${close} changed=${changed} />`;
+  const Viewer = isResumed ? ResumedViewer : entry && mediaKind(entry) ? PhotoViewer : Preview;
+  const ofEntry = { preview: Viewer, actions: Actions, share: ShareDialog, folder: NewFolder };
+  if (name in ofEntry) return html`<${ofEntry[name]} ...${shared} object=${entry} />`;
+  if (name === "history") return html`<${HistoryDialog} ...${shared} name=${entry.key} />`;
   if (name === "delete")
-    return html`<${DeleteDialog} bucket=${bucket} names=${keys} everything=${everything} close=${close}
-      changed=${changed} />`;
-  if (name === "folder") return html`<${NewFolder} ...${shared} />`;
-  return (
-    ["rename", "move", "copy"].includes(name) &&
-    html`<${MoveDialog} ...${shared} keys=${keys} everything=${everything} mode=${name} />`
-  );
+    return html`<${DeleteDialog} ...${shared} names=${keys} everything=${everything} />`;
+  return html`<${MoveDialog} ...${shared} keys=${keys} everything=${everything} mode=${name} />`;
 }
 
 function NewFolder({ bucket, at, close }) {

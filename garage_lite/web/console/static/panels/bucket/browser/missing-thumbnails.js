@@ -1,15 +1,15 @@
 // Makes the thumbnails that a shared folder lacks. The work is shown in the dialog, and continues
 // in the corner of the page when the dialog is closed.
+import { emit, useEvent } from "../../../events.js";
 import { ErrorNotice, Notice, ProgressBar } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../../texts.js";
-import { html, useLayoutEffect, useState } from "../../../view.js";
+import { html, useLayoutEffect } from "../../../view.js";
 import { nameOf } from "../name.js";
 import { ThumbnailRun } from "./thumbnail-run.js";
 
 /** One run for each folder, until it has ended well or the user has closed it. */
 const runs = new Set();
-const listeners = new Set();
 let inDialog = null;
 
 function changed() {
@@ -18,7 +18,7 @@ function changed() {
     runs.delete(run);
     if (run.made) toast(t("photos.made", { n: run.made }));
   }
-  for (const listener of listeners) listener({});
+  emit("thumbnails-changed");
 }
 
 function dismiss(run) {
@@ -26,20 +26,12 @@ function dismiss(run) {
   changed();
 }
 
-function useChanges() {
-  const [, render] = useState();
-  useLayoutEffect(() => {
-    listeners.add(render);
-    return () => listeners.delete(render);
-  }, []);
-}
-
 /** Most folders lack nothing, so the first search is not shown. */
 const isShown = (run) => run.state !== "searching" || run.batches > 0;
 
 /** Starts the work when it appears. */
 export function MissingThumbnails({ bucket, folder }) {
-  useChanges();
+  useEvent("thumbnails-changed");
   useLayoutEffect(() => {
     const earlier = [...runs].find((run) => run.bucket.id === bucket.id && run.folder === folder);
     earlier?.stop();
@@ -47,7 +39,7 @@ export function MissingThumbnails({ bucket, folder }) {
     const run = (inDialog = new ThumbnailRun(bucket, folder, changed));
     runs.add(run);
     run.start();
-    dispatchEvent(new CustomEvent("thumbnails", { detail: { List } }));
+    emit("thumbnails", { List });
     return () => {
       inDialog = null;
       // The user has seen the outcome.
@@ -59,7 +51,7 @@ export function MissingThumbnails({ bucket, folder }) {
 }
 
 function List() {
-  useChanges();
+  useEvent("thumbnails-changed");
   const shown = [...runs].filter((run) => run !== inDialog && isShown(run));
   return shown.map((run) => {
     const name = sanitizeName(run.folder.split("/").findLast(Boolean) ?? nameOf(run.bucket));

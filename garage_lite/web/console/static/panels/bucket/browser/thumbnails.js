@@ -1,5 +1,5 @@
 // Makes thumbnails for stored files and gives them to the node, or has the node make them.
-import { ApiError, consoleHeaders, request, responseError } from "../../../api.js";
+import { fetchOk, request } from "../../../api.js";
 import { isHeic, mediaKind, needsThumbnail } from "../../../photos/kinds.js";
 import { imageThumbnail, videoThumbnail } from "../../../photos/make.js";
 import { mayWrite } from "../../../user.js";
@@ -82,14 +82,11 @@ export const costOf = (bucket, entry) =>
     : 0;
 
 async function download(url, size, signal) {
-  const headers = consoleHeaders();
-  const response = await fetch(url, { headers, signal, priority: "low" }).catch((error) => {
-    throw signal.aborted ? error : new ApiError(0, "Unreachable", error.message);
+  const response = await fetchOk(url, { signal, priority: "low" }).catch((error) => {
+    if (![403, 404].includes(error.status)) throw error;
   });
-  if (response.ok && !(response.headers.get("Content-Length") > size)) return response.blob();
-  if (!response.ok && response.status !== 404 && response.status !== 403)
-    throw responseError(response.status, await response.text());
-  await response.body.cancel(); // The file has gone, is not readable, or was replaced.
+  if (response && !(response.headers.get("Content-Length") > size)) return response.blob();
+  await response?.body.cancel(); // The file has gone, is not readable, or was replaced.
   return null;
 }
 
