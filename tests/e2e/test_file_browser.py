@@ -185,6 +185,7 @@ def test_rename_move_and_copy(page, node, client):
     confirm("in")
     expect(dialog).to_contain_text("Destination folder: /in/")
     confirm("Move")
+    confirm("Skip existing files")
     expect(dialog).to_contain_text("1 file can’t be moved")
     assert client.call("GET", f"{other}/content", key="in/a.txt").status == 404
     confirm("Move the other files")
@@ -196,6 +197,26 @@ def test_rename_move_and_copy(page, node, client):
     for key, content in {"in/a.txt": b"a", "in/b.txt": b"theirs", "in/new/deep/2": b"2"}.items():
         assert client.call("GET", f"{other}/content", key=key).body == content
     assert client.call("GET", f"{at}/content", key="b.txt").body == b"b"
+
+
+@pytest.mark.parametrize("action", ["Move", "Copy"])
+def test_the_main_button_of_a_move_or_copy_keeps_both(page, node, client, action):
+    there = {"to/a.txt": b"1", "to/v1.0/b": b"2"}
+    chosen = {"a.txt": b"3", "a (2).txt": b"4", "v1.0/b": b"5"}
+    at = open_with(page, node, client, f"both-{action.lower()}", there | chosen)
+    page.get_by_role("checkbox", name="Select all").check()
+    page.get_by_role("checkbox", name="Select to").uncheck()
+    page.get_by_role("button", name=action).click()
+    page.get_by_role("button", name="to", exact=True).click()
+    expect(page.get_by_text("Destination folder: /to/")).to_be_visible()
+    main = page.locator("dialog .primary")
+    main.click()
+    expect(main).to_have_text("Keep both")
+    look(page, "files-keep-both")
+    main.click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    expected = there | {"to/a (3).txt": b"3", "to/a (2).txt": b"4", "to/v1.0 (2)/b": b"5"}
+    assert {key: client.call("GET", f"{at}/content", key=key).body for key in expected} == expected
 
 
 def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, tmp_path):
@@ -236,7 +257,7 @@ def test_every_file_of_a_large_upload_is_checked_and_both_can_be_kept(page, node
     def choose(*names):
         files = [{"name": name, "mimeType": "image/jpeg", "buffer": b"new"} for name in names]
         page.get_by_test_id("files").set_input_files(files)
-        expect(page.get_by_role("dialog", name="Replace 1 file?")).to_be_visible()
+        expect(page.get_by_role("dialog", name="1 name is already taken")).to_be_visible()
 
     choose(*map(str, range(1000)), "cat.jpg")
     expect(page.get_by_text("Existing: 3")).to_be_visible()

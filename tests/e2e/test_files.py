@@ -111,7 +111,7 @@ def test_dropped_files_ask_before_they_replace(
     client.call("PUT", f"{at}/content", b"old", key="there.txt")
     open_bucket(page, node, at)
     page.evaluate(_DROP, [["there.txt", "new.txt"]])
-    expect(page.get_by_role("dialog", name="Replace 1 file?")).to_be_visible()
+    expect(page.get_by_role("dialog", name="1 name is already taken")).to_be_visible()
     page.get_by_role("button", name="Skip existing files").click()
     expect(page.get_by_role("button", name="new.txt")).to_be_visible()
     assert client.call("GET", f"{at}/content", key="there.txt").body == b"old"

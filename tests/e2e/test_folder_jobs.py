@@ -36,6 +36,7 @@ def test_a_merge_asks_about_access_and_a_later_visit_shows_the_jobs(page, node):
     choose("Scans", "Rename")
     dialog.get_by_label("Name", exact=True).fill("Papers")
     dialog.get_by_role("button", name="Rename").click()
+    dialog.get_by_role("button", name="Skip existing files").click()
     expect(dialog).to_contain_text("These gain access: bob.")
     expect(dialog).to_contain_text("which these can’t open now: ann.")
     look(page, "jobs-preview")

@@ -6,11 +6,13 @@ import os
 import random
 import re
 import unicodedata
+from contextlib import closing
 from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import expect
 
+from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import check_accessible, check_fits, picture
 from tests.e2e.client import Client
 from tests.seeds import SEED_OFFSET
@@ -132,7 +134,7 @@ def test_the_report_equals_what_is_stored(f, seed):
         contents[f.make(f"{n}/{name}", content)] = content
     paths = rng.sample(list(contents), 48)
     f.page.evaluate(_LOSE_RESPONSES, f"(content|complete).key=[^&]*[{seed % 8}7]")
-    held = f.hold()
+    held = f.hold(re.compile(PUTS.pattern + ".*&token="))  # Comparisons download the same path.
     f.choose(*paths[:30])
     f.choose(*paths[30:])
     for _ in range(2):
@@ -167,6 +169,63 @@ def test_the_report_equals_what_is_stored(f, seed):
     assert uploaded == len(new) and old.items() <= stored.items()
     assert not {name for name, _ in failed} & new.keys()
     assert len(missing - {*harmed}) <= skipped and bool(skipped) == (choice != "Keep both")
+
+
+@pytest.mark.parametrize("options", [{}, {"ServerSideEncryption": "AES256"}], ids=["plain", "sse"])
+def test_only_files_with_other_bytes_are_conflicts(f, node, options):
+    film, key = os.urandom(9 * MIB), node.create_key(f"app-{len(options)}")
+    grant = {"bucketId": f.at.rpartition("/")[2], "accessKeyId": key.id}
+    bucket = node.asked("AllowBucketKey", grant | {"permissions": {"write": True}})
+    old = {"empty": b"", "note": b"same", "film": film, "edited.mov": film}
+    with closing(boto_client(Site(node.endpoint, key))) as s3:
+        for name, content in old.items():
+            extra = options | {"Metadata": {"mtime": "1000000000"}}
+            s3.upload_file(str(f.make(name, content)), bucket["globalAliases"][0], name, extra)
+    edited = film[:-1] + bytes([film[-1] ^ 1])
+    os.utime(f.make("edited.mov", edited), (1e9, 1e9))  # Only this file has the stored date.
+    assert not f.page.evaluate("isSecureContext")
+    f.choose(*(f.path / name for name in old))
+    expect(f.page.locator("dialog strong")).to_have_text(["edited.mov"])
+    expect(f.page.locator("dialog .primary")).to_be_focused()
+    f.page.keyboard.press("Enter")
+    assert f.report() == (1, 0, [])
+    expect(f.list).to_contain_text("3 files were already stored")
+    f.press("Close")
+    f.choose(*(f.path / name for name in old))
+    expect(f.list.get_by_role("status")).to_have_text("4 files were already stored")
+    assert f.stored() == old | {"edited (2).mov": edited}
+
+
+def test_a_file_that_is_replaced_during_the_comparison_is_a_conflict(f):
+    f.store("note", b"old")
+    held = f.hold()
+    f.choose(f.make("note", b"new"))
+    f.wait(lambda: held)
+    f.store("note", b"new, and longer")
+    f.page.unroute_all()
+    expect(f.page.get_by_role("dialog")).to_contain_text("could not be compared")
+    f.press("Keep both")
+    assert f.report() == (1, 0, [])
+    assert f.stored() == {"note": b"new, and longer", "note (2)": b"new"}
+
+
+def test_a_file_that_is_reported_as_stored_is_not_replaced_by_its_namesake(f):
+    f.store("image.jpg", b"1")
+    f.store("other")
+    f.choose(f.make("a/image.jpg", b"2"), f.make("b/image.jpg", b"1"), f.make("other"))
+    f.press("Replace")
+    assert f.report() == (2, 0, [])
+    assert f.stored() == {"image.jpg": b"1", "image (2).jpg": b"2", "other": b"new"}
+
+
+def test_a_file_that_is_chosen_again_during_its_upload_is_sent_once(f):
+    held, path = f.hold(), f.make("note")
+    f.choose(path)
+    f.wait(lambda: held)
+    f.choose(path)
+    expect(f.list).to_contain_text("1 file skipped")
+    f.page.unroute_all()
+    assert f.report() == (1, 1, []) and f.listed() == ["note"]
 
 
 def test_files_of_one_name_get_numbers(f):

@@ -12,6 +12,7 @@ A request has `kind`, and either `keys` or `everything`: {folder, search, except
     move, copy   `to` is the folder, in `bucket` if that is another. `name` renames a single key.
                  `replace` overwrites files, `skip` starts a move although some files must stay,
                  and `access` is "follows" or "ends" for the grants and links that are in doubt.
+                 `keepBoth` adds a number to each selected file or folder whose name is taken.
     restore      `deletions` names the row of the bin for each of `keys` or `except`. Without it,
                  `period` limits `keys` to what was deleted in [first, last], in ms. `deletion`
                  limits `everything` to one deletion.
@@ -21,6 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from posixpath import splitext
 from typing import Any, Final
 
 from aiohttp import web
@@ -32,6 +34,7 @@ from garage_lite.core.store.files.following import LOWERED, Fate, Plan
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
+from garage_lite.core.tasks import yielding
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.record import EXAMPLES_MAX, Kind, Record, Request, Stop, Tally
 from garage_lite.core.workers.folders.run import NAMED_MAX
@@ -151,6 +154,32 @@ async def _transferred(
     return Selection(tuple(items)) if is_distinct else chosen
 
 
+async def _named_items(ctx: RequestContext, files: Files, chosen: Selection) -> Sequence[Item]:
+    if not chosen.is_contents:
+        return chosen.items
+    page = await files.list_folder(chosen.items[0].source, limit=KEYS_MAX)
+    keys = sorted([*page.prefixes, *(each.key for each in page.entries)])
+    items = [Item(key, new) for key in keys if (new := chosen.target_of(key))]
+    if chosen.search or page.next or not items:
+        raise bad_request(ctx.t("folders.both_by_name"))
+    return items
+
+
+async def _with_free_names(items: Sequence[Item], target: Files) -> Selection:
+    """The names are chosen before the job starts, so that grants and links follow to them."""
+    used, free = {item.target.removesuffix(b"/") for item in items}, []
+    async for item in yielding(items, 20):
+        name, number = item.target.removesuffix(b"/"), 1
+        stem, extension = (name, b"") if item.is_folder else splitext(name)
+        while (await target.namesake(name))[1] or await target.shows_folder(name + b"/"):
+            while name in used:
+                number += 1
+                name = b"%s (%d)%s" % (stem, number, extension)
+            used.add(name)
+        free.append(item._replace(target=name + b"/" * item.is_folder))
+    return Selection(tuple(free))
+
+
 async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) -> Request:
     if fields.get("kind") not in list(Kind):
         raise _invalid(ctx, "kind")
@@ -166,6 +195,8 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
         return asked(source, Selection.of_contents(folder, search, keys))
     target = await files_in(ctx, str(fields["bucket"])) if "bucket" in fields else files
     chosen = await _transferred(ctx, fields, target, is_same_bucket=target.bucket.id == source)
+    if fields.get("keepBoth") is True:
+        chosen = await _with_free_names(await _named_items(ctx, files, chosen), target)
     replace, skip = (fields.get(name) is True for name in ("replace", "skip"))
     whole = asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
     return await _apart_from_target(ctx, files, whole) if whole.target == source else whole
@@ -361,6 +392,8 @@ def _rest(record: Record) -> dict[str, Any] | None:
         return fields | {"everything": everything, "to": target.decode()}
     to = parent_of(target)
     name = target[len(to) :].removesuffix(b"/").decode() if len(items) == 1 else None
+    if len(items) > 1 and Selection.of_keys((e.source for e in items), to).items != tuple(items):
+        return None  # A request can't give several items new names.
     keys = [item.source.decode() for item in items]
     return fields | {"keys": keys, "to": to.decode(), "name": name or None}
 

@@ -119,7 +119,7 @@ async def _target(files: Files, names: FolderNames, at: Found, name: str) -> dic
             raise InvalidArgument(text)
     shown: dict[str, object] = {"key": key.decode(), "token": version and token_of(version)}
     if version and may_list:
-        shown["size"] = version.size
+        shown["size"], shown["etag"] = version.size, version.etag_text
         shown["modified"] = file_date_ms(version.headers, version.mtime_ms)
     return shown
 

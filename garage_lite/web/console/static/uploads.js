@@ -1,8 +1,8 @@
 // The upload queue. It runs while the user views other pages, and waits while the node is away.
 //
 // An item is {bucket, key, file, size, sent, state, error}. Its state goes from checking (see
-// browser/conflict.js) to queued, and ends as done, skipped or failed. The key of an empty folder
-// ends with a slash.
+// browser/conflict.js) to queued, and ends as done, present (already stored), skipped or failed.
+// The key of an empty folder ends with a slash.
 import { ApiError, consoleHeaders, request, responseError } from "./api.js";
 import { emit, useEvent } from "./events.js";
 import { announceChange } from "./folder-jobs.js";
@@ -144,7 +144,7 @@ function address(item, path) {
 }
 
 /** Browsers refuse to read a file that has changed since it was chosen. */
-async function read(blob) {
+export async function read(blob) {
   const buffer = await blob.arrayBuffer().catch(() => null);
   if (buffer?.byteLength !== blob.size) throw new Error(t("uploads.unreadable"));
   return buffer;

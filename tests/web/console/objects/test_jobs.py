@@ -57,6 +57,24 @@ def test_a_member_sees_only_counts_of_others_and_only_own_jobs(node):
     assert admin.ask("GET", "/api/jobs") == []
 
 
+@pytest.mark.parametrize("how", ["keys", "everything"])
+def test_with_keep_both_a_grant_follows_to_the_numbered_folder(node, how):
+    keys = ("a/Tax/1", "a/x.txt", "a/stays", "b/Tax/1", "b/Tax (2)", "b/x.txt")
+    admin, bucket, at = bucket_with(node, f"both-{how}", *keys)
+    reader = member(node, f"reader-{how}", bucket, "a/Tax/", "read")
+    chosen = {"keys": ["a/Tax/", "a/x.txt"], "everything": {"folder": "a/", "except": ["a/stays"]}}
+    move = {"kind": "move", "to": "b/", "keepBoth": True}
+    search = {"everything": {"folder": "a/", "search": "1"}}
+    assert admin.call("POST", f"{at}/jobs", move | search).status == 400
+    job = admin.ended(admin.ask("POST", f"{at}/jobs", move | {how: chosen[how]})["job"])
+    admin.ask("DELETE", f"/api/jobs/{job['id']}")
+    assert (job["state"], job["files"], job["failed"]) == ("finished", 2, 0)
+    new = ["b/Tax (3)/1", "b/x (2).txt"]
+    assert admin.ask("POST", f"{at}/present", {"keys": [*keys, *new]}) == [*keys[2:], *new]
+    assert reader.call("GET", f"{at}/content", key="b/Tax (3)/1").status == 200
+    assert reader.call("GET", f"{at}/content", key="b/Tax/1").status == 403
+
+
 def test_the_earlier_routes_keep_their_form(node):
     admin, _, at = bucket_with(node, "earlier", "a/1", "a/2", "b/2", "x", "y")
 

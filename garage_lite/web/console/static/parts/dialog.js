@@ -30,8 +30,7 @@ export function DialogButton({ label, kind = "", disabled, ...form }) {
     ${open && html`<${FormDialog} title=${label} action=${label} ...${form} close=${() => setOpen(false)} />`}`;
 }
 
-/** The form can't be sent while it `waits`. */
-export function Form({ close, submit, done, action, danger, waits, children }) {
+export function Form({ close, submit, done, action, danger, disabled, onInput, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
   const sent = async (event) => {
@@ -47,12 +46,12 @@ export function Form({ close, submit, done, action, danger, waits, children }) {
     setBusy(false);
   };
   return html`
-    <form class="stack" onSubmit=${sent}>
+    <form class="stack" onSubmit=${sent} onInput=${onInput}>
       ${children}
       ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
       <div class="actions">
         ${close && html`<button type="button" class="button" onClick=${close}>${t("cancel")}</button>`}
-        <button class="button primary ${danger ? "danger" : ""}" disabled=${busy || waits}>${action}</button>
+        <button class="button primary ${danger ? "danger" : ""}" disabled=${busy || disabled}>${action}</button>
       </div>
     </form>`;
 }

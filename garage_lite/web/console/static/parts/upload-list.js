@@ -6,6 +6,7 @@ import { cancel, isFolder, isOpen, queue, setPaused, useUploads } from "../uploa
 import { html, useRef, useState } from "../view.js";
 import { ProgressBar } from "./status.js";
 
+const GROUPS = ["open", "failed", "done", "present", "folders", "numbered", "skipped"];
 const FAILED_SHOWN = 200;
 const WINDOW_MS = 8000;
 
@@ -18,7 +19,7 @@ function List() {
   const items = useUploads();
   const [limit, setLimit] = useState(FAILED_SHOWN);
   if (queue.question || !items.length) return queue.question;
-  const lists = { open: [], failed: [], done: [], folders: [], numbered: [], skipped: [] };
+  const lists = Object.fromEntries(GROUPS.map((name) => [name, []]));
   for (const item of items) {
     const isDone = item.state === "done";
     lists[isOpen(item) ? "open" : isDone && isFolder(item) ? "folders" : item.state].push(item);
@@ -76,7 +77,7 @@ function Progress({ items }) {
   const { away, isPaused } = queue;
   let text = t("uploads.sent", { sent: bytes(sent), total: bytes(total) });
   if (away) text = away.status ? `${errorText(away)} ${t("uploads.later")}` : t("uploads.away");
-  else if (items.at(-1).state === "checking") text = t("files.checking");
+  else if (items.some(({ state }) => state === "checking")) text = t("files.checking");
   else if (speed && !isPaused)
     text += ` · ${rate(speed)} · ${t("uploads.left", { time: duration((total - sent) / speed) })}`;
   return html`<${ProgressBar} value=${total && sent / total} label=${t("uploads.title")} />

@@ -37,7 +37,7 @@ export function DeleteDialog({ bucket, names, everything, close, changed }) {
     .map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`);
   return html`
     <${Dialog} title=${title} close=${close}>
-    <${Form} action=${t("delete")} danger waits=${!(preview.data || preview.error)} close=${close} submit=${submit}>
+    <${Form} action=${t("delete")} danger disabled=${!(preview.data || preview.error)} close=${close} submit=${submit}>
       <p>${what.filter(Boolean).join(" ")} ${t(CONSEQUENCES[bucket.versioning] ?? "deleting.forever")}</p>
       ${listed.length > 0 && html`<ul class="names">${listed}</ul>`}
       ${names.length > NAMES_SHOWN && html`<p class="soft">${t("uploads.more", { n: names.length - NAMES_SHOWN })}</p>`}

@@ -90,7 +90,7 @@ function AddRuleDialog({ bucket, reload, close }) {
 function ConfirmRule({ bucket, kind, rule, add, close }) {
   const usage = useUsage([bucket], rule.Filter.Prefix);
   const submit = ({ password }) => add(rule, password);
-  return html`<${Form} action=${t("add")} danger waits=${!usage.data} close=${close} submit=${submit}>
+  return html`<${Form} action=${t("add")} danger disabled=${!usage.data} close=${close} submit=${submit}>
     <p>${describeRule(rule)}</p>
     <${QueryResult} result=${usage}>${(counts) => html`<strong>${affectedText(kind, counts)}</strong>`}<//>
     <${Password} /><//>`;

@@ -1,16 +1,20 @@
-// Gives each new upload a name that is free or that the user chose to replace, and queues it.
-import { FormDialog } from "../../../parts/dialog.js";
+// Queues each upload that is not stored yet, under a free name or one that the user chose to replace.
+import { errorText, fetchOk } from "../../../api.js";
+import { Dialog } from "../../../parts/dialog.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
-import { end, enqueue, findTargets, isFolder, notify, queue } from "../../../uploads.js";
+import { end, enqueue, findTargets, isFolder, notify, queue, read } from "../../../uploads.js";
 import { html } from "../../../view.js";
+import { contentOf } from "./content.js";
 
 const BATCH = 100;
 const SHOWN = 4;
+const COMPARED_BYTES = 2 * 1024 * 1024;
 
 let placed = Promise.resolve();
 
 const isChecking = ({ state }) => state === "checking";
 const nameOf = ({ key }) => key.normalize();
+const numbered = (key, n) => key.replace(/([^/])(\.[^./]*)?$/, `$1 (${n})$2`);
 
 /** Add what file-input.js found. Selections get their names one after the other. */
 export function upload(bucket, entries, at) {
@@ -46,6 +50,44 @@ const respelled = (key, folders) =>
     return `${folders.get(above.normalize())}/${name}`;
   });
 
+/** Read a range of a local or a stored file. Throws if the file has changed. */
+async function bytesOf(bucket, file, from, to) {
+  if (file instanceof Blob) return new Uint8Array(await read(to ? file.slice(from, to) : file));
+  const headers = { "If-Match": `"${file.etag}"`, ...(to && { Range: `bytes=${from}-${to - 1}` }) };
+  const response = await fetchOk(contentOf(bucket, file.key), { headers });
+  return new Uint8Array(await response.arrayBuffer());
+}
+
+/** Compare every byte with a stored or a local file. Sizes, dates and ETags prove nothing. */
+async function isSame(item, other) {
+  for (let from = 0; other.size === item.size && isChecking(item); from += COMPARED_BYTES) {
+    const to = Math.min(from + COMPARED_BYTES, item.size);
+    const ours = await bytesOf(item.bucket, item.file, from, to);
+    const theirs = await bytesOf(item.bucket, other, from, to);
+    if (ours.length !== theirs.length || ours.some((byte, at) => byte !== theirs[at])) break;
+    if (to === item.size) return isChecking(item);
+  }
+  return false;
+}
+
+/** End the items that are stored or queued, even with a number. Return the names that hold them. */
+async function endDuplicates(bucket, items, earlier) {
+  const names = new Set();
+  let candidates = items.map((item) => ({ ...item, item }));
+  for (let n = 2; candidates.length; n++) {
+    const next = [];
+    for (const { item, stored } of candidates) {
+      const queued = earlier.get(nameOf(stored))?.file; // It is going to replace the stored file.
+      if (await isSame(item, queued ?? stored).catch((error) => void (item.error = error))) {
+        names.add(nameOf(stored));
+        end(item, queued ? "skipped" : "present");
+      } else if (queued || stored.token) next.push({ ...item, item, key: numbered(item.key, n) });
+    }
+    candidates = await lookUp(bucket, next);
+  }
+  return names;
+}
+
 async function place(bucket, added) {
   const queued = queue.items.filter((item) => item.bucket === bucket && item.state === "queued");
   const earlier = new Map(queued.map((item) => [nameOf(item), item]));
@@ -54,8 +96,9 @@ async function place(bucket, added) {
   for (const item of added) item.key = respelled(item.key, folders);
   const isTaken = (item) => !isFolder(item) && (item.stored.token || earlier.has(nameOf(item)));
   const taken = (await lookUp(bucket, added)).filter(isTaken);
-  const choice = taken.length && (await ask(taken, earlier));
-  const used = new Set();
+  const used = await endDuplicates(bucket, taken, earlier);
+  const conflicts = taken.filter((item) => isChecking(item) && !used.has(nameOf(item)));
+  const choice = conflicts.length && (await ask(conflicts, earlier));
   let left = [];
   for (const item of added.filter(isChecking)) {
     const name = nameOf(item);
@@ -75,7 +118,7 @@ async function place(bucket, added) {
       const wanted = (item.wanted ??= item.key);
       do {
         numbers.set(wanted, (numbers.get(wanted) ?? 1) + 1);
-        item.key = wanted.replace(/([^/])(\.[^./]*)?$/, `$1 (${numbers.get(wanted)})$2`);
+        item.key = numbered(wanted, numbers.get(wanted));
       } while (used.has(nameOf(item)));
       used.add(nameOf(item));
     }
@@ -91,14 +134,19 @@ function ask(taken, earlier) {
     html`<p class="soft small-text">${t(text, { size: bytes(size), when: dateTime(lastModified) })}</p>`;
   const row = (item) => html`<li><div><strong>${sanitizeName(item.key)}</strong>
     ${describe("browser.existing_file", earlier.get(nameOf(item))?.file ?? item.stored)}
-    ${describe("browser.new_file", item.file)}</div></li>`;
+    ${describe("browser.new_file", item.file)}
+    ${item.error && html`<p class="small-text">${t("uploads.not_compared")} ${errorText(item.error)}</p>`}</div></li>`;
   return new Promise((answer) => {
-    queue.question = html`<${FormDialog} key=${taken[0].token} title=${t("files.replace", { n: taken.length })}
-      action=${t("files.replace_them")} close=${() => answer("cancel")} submit=${() => answer("replace")}>
+    const button = (choice, text, style = "") => html`<button class="button ${style}"
+      autofocus=${choice === "both"} onClick=${() => answer(choice)}>${t(text)}</button>`;
+    queue.question = html`<${Dialog} key=${taken[0].token} title=${t("files.taken", { n: taken.length })}
+      close=${() => answer("cancel")}>
       <ul class="names">${taken.slice(0, SHOWN).map(row)}</ul>
       ${taken.length > SHOWN && html`<p class="soft">${t("uploads.more", { n: taken.length - SHOWN })}</p>`}
-      <button type="button" class="button" onClick=${() => answer("both")}>${t("files.keep_both")}</button>
-      <button type="button" class="button" onClick=${() => answer("skip")}>${t("files.skip_them")}</button><//>`;
+      <div class="row">${button("skip", "files.skip_them")}
+        ${button("replace", "files.replace_them", "danger")}</div>
+      <div class="actions">${button("cancel", "cancel")}
+        ${button("both", "files.keep_both", "primary")}</div><//>`;
     notify();
   }).finally(() => (queue.question = null));
 }

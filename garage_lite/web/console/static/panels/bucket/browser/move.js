@@ -1,9 +1,8 @@
 // The dialog that renames, moves or copies files and folders. The node checks the request and does
 // the work. If its preview has something to say, the dialog shows that and asks once more.
 import { isClean, previewJob, useFolderJob } from "../../../folder-jobs.js";
-import { Dialog, Field } from "../../../parts/dialog.js";
-import { doneText, FolderJob } from "../../../parts/folder-job.js";
-import { ErrorNotice } from "../../../parts/status.js";
+import { Dialog, Field, Form } from "../../../parts/dialog.js";
+import { doneText, FolderJob, Problems } from "../../../parts/folder-job.js";
 import { toast } from "../../../parts/toasts.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../../view.js";
@@ -29,11 +28,7 @@ async function destination(typed, place, oldName) {
     place.folder,
     typedPath(typed.subfolder ?? ""),
   );
-  const fields = {
-    bucket: place.bucket,
-    to: folder,
-    replace: "replace" in typed,
-  };
+  const fields = { bucket: place.bucket, to: folder, replace: "replace" in typed };
   if (oldName === null || typed.name === sanitizeName(oldName)) return fields;
   const name = typedPath(typed.name);
   if (!name) throw new Error(t("browser.name_missing"));
@@ -47,10 +42,8 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     bucket: bucket.id,
     folder: mode === "rename" ? parentOf(keys[0]) : at,
   });
-  const [error, setError] = useState(null);
   const [shown, setShown] = useState(null);
-  const [busy, setBusy] = useState(false);
-  const actions = useRef(null);
+  const form = useRef(null);
   const { job, start } = useFolderJob((ended) => {
     changed(ended.files > 0 || isClean(ended));
     if (!isClean(ended)) return;
@@ -58,29 +51,25 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     close();
   });
   useEffect(() => setShown(null), [place]);
-  useEffect(() => void (shown && actions.current.scrollIntoView({ block: "nearest" })), [shown]);
+  useEffect(() => void (shown && form.current?.base.scrollIntoView(false)), [shown]);
   const kind = mode === "copy" ? "copy" : "move";
   const single = keys.length === 1 ? keys[0] : null;
   const isFile = single && !isFolder(single);
   const oldName = single && baseName(single).replace(/\/$/, "");
 
-  const submit = async (event) => {
-    event.preventDefault();
-    const typed = Object.fromEntries(new FormData(event.target));
-    setError(null);
-    setBusy(true);
-    try {
-      const fields = { kind, keys, everything, ...(await destination(typed, place, oldName)) };
-      const asked = JSON.stringify(fields);
-      const isSeen = shown?.asked === asked;
-      const found = isSeen ? shown.found : await previewJob(bucket.id, fields);
-      if (!isSeen && needsConsent(found)) setShown({ asked, found });
-      else await start(bucket.id, { ...fields, ...consentTo(found, typed.access) });
-    } catch (failed) {
-      setShown(null);
-      setError(failed);
-    }
-    setBusy(false);
+  const { found, isConflict } = shown ?? {};
+
+  const submit = async (typed) => {
+    const keepBoth = isConflict || shown?.keepBoth;
+    setShown(null);
+    const where = await destination(typed, place, oldName);
+    const fields = { kind, keys, everything, keepBoth, ...where };
+    const asked = JSON.stringify(fields);
+    const now = shown?.asked === asked ? found : await previewJob(bucket.id, fields);
+    const offersBoth = "exists" in now.reasons && !keepBoth && !everything?.search;
+    if (now !== found && needsConsent(now))
+      setShown({ asked, found: now, keepBoth, isConflict: offersBoth });
+    else await start(bucket.id, { ...fields, ...consentTo(now, typed.access) });
   };
 
   const title = single
@@ -88,11 +77,12 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     : t(`browser.${mode}_many`, { n: everything?.count ?? keys.length });
   if (job)
     return html`<${Dialog} title=${title} close=${close}><${FolderJob} job=${job} start=${start} close=${close} /><//>`;
-  const found = shown?.found;
   const leavesVersions = kind === "move" && place.bucket !== bucket.id && bucket.versioning;
   const action = found?.failed && !isBlocked(found) ? `folders.${kind}_others` : `browser.${mode}`;
   return html`<${Dialog} title=${title} close=${close}>
-    <form class="stack" onSubmit=${submit} onInput=${({ target }) => target.name === "access" || setShown(null)}>
+    <${Form} ref=${form} submit=${submit} close=${close} action=${t(isConflict ? "files.keep_both" : action)}
+      disabled=${found && !isConflict && isBlocked(found)}
+      onInput=${({ target }) => target.name === "access" || setShown(null)}>
       ${
         mode !== "rename" &&
         html`<${FolderPicker} bucket=${bucket} place=${place} setPlace=${setPlace} />
@@ -105,12 +95,13 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
       }
       ${everything?.search && html`<p class="hint">${t("folders.keep_paths")}</p>`}
       ${leavesVersions && !found && html`<p class="hint">${t("folders.versions_behind")}</p>`}
-      ${found && html`<${MovePreview} found=${found} verb=${kind} />`}
-      <${ErrorNotice} error=${error} />
-      <div class="actions" ref=${actions}><button type="button" class="button" onClick=${close}>${t("cancel")}</button>
-        <button class="button primary" disabled=${busy || (found && isBlocked(found))}>${t(action)}</button></div>
-    </form><//>`;
+      ${isConflict && html`<${Conflicts} found=${found} skip=${() => setShown({ ...shown, isConflict: false })} />`}
+      ${found && !isConflict && html`<${MovePreview} found=${found} verb=${kind} />`}<//><//>`;
 }
+
+const Conflicts = ({ found, skip }) => html`<${Problems} ...${found} />
+  <p class="hint">${t("folders.keep_both_hint")}</p>
+  <div><button type="button" class="button" onClick=${skip}>${t("files.skip_them")}</button></div>`;
 
 function NameField({ name, isFile, focus }) {
   const input = useRef(null);

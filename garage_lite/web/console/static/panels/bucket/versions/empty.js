@@ -65,7 +65,7 @@ function EmptyDialog({ buckets, texts, reload, close }) {
     <div class="actions">
       ${!report.running && report.left.length > 0 && button("emptying.resume", () => run({ ...report, error: null }))}
       ${report.running ? button("emptying.stop", stop) : button("close", close)}</div>`;
-  const form = () => html`<${Form} action=${t(`${texts}.confirm`)} danger waits=${!usage.data} ...${{ close, submit }}>
+  const form = () => html`<${Form} action=${t(`${texts}.confirm`)} danger disabled=${!usage.data} ...${{ close, submit }}>
     <${QueryResult} result=${usage}>${(counts) => (texts === "bin" ? extents(counts) : all(counts, buckets[0]))}<//>
     ${buckets.some(({ objectLock }) => objectLock) && html`<${Notice}>${t("emptying.locks")}<//>`}
     <${Password} autofocus=${false} /><//>`;

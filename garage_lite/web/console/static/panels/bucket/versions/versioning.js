@@ -49,7 +49,7 @@ export function Versioning({ bucket, reload }) {
     toast(t("saved"));
   };
   const danger = shortens(rules);
-  const form = html`<${Form} action=${t("save")} danger=${danger} waits=${danger && !usage.data} submit=${submit}>
+  const form = html`<${Form} action=${t("save")} danger=${danger} disabled=${danger && !usage.data} submit=${submit}>
     <label class="row">${t("versions.keep_for")}<${NumberInput} class="days" name="days" min="1" step="1"
       defaultValue=${shown} onValue=${(value) => setDays(value || Infinity)} />${t("versions.days")}</label>
     <p class="hint">${danger && usage.data ? affectedText("versions", usage.data) : t("versions.days_hint")}</p>
