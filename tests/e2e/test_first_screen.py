@@ -99,7 +99,7 @@ def test_each_kind_of_folder_remembers_its_view(browser, home):
 
 
 @pytest.mark.parametrize("screen", SCREENS)
-def test_a_member_lands_in_their_own_files(browser, home, screen):
+def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, home, screen):
     name = f"zoe-{screen}"
     with opened(browser, viewport=SCREENS[screen]) as (page, _):
         log_in(page, home)
@@ -129,14 +129,17 @@ def test_a_member_lands_in_their_own_files(browser, home, screen):
         for label in ("New password", "Repeat it"):
             page.get_by_label(label).fill("four quiet rivers")
         page.keyboard.press("Enter")
+        expect(page.locator(".row-link")).to_have_text(["My files", "Camera"])
+        assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
+        look(page, f"member-list-{screen}")
+        follow(page, "My files")
         expect(page.get_by_role("heading", level=1)).to_have_text("My files")
         expect(page.get_by_text("No files")).to_be_visible()
         assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
         look(page, f"member-{screen}")
         follow(navigation(page), "Files")
-        expect(page.get_by_role("rowheader")).to_have_text(["family", "My files"])
-        assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
-        look(page, f"member-list-{screen}")
+        follow(page, "Camera")
+        expect(page.get_by_role("button", name="IMG_0.jpg", exact=True)).to_be_visible()
 
 
 @pytest.mark.parametrize("screen", SCREENS)

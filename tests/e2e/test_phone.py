@@ -129,7 +129,7 @@ def test_a_member_is_told_what_was_left_out_and_whose_quota_is_full(browser, pag
         assert keys(own, bucket) == ["trip/.profile", "trip/IMG.JPG", "trip/a._b"]
         large = {"name": "large", "mimeType": "text/plain", "buffer": bytes(100_001)}
         member.get_by_test_id("files").set_input_files(large)
-        expect(member.get_by_text("The account that owns this bucket has reached")).to_be_visible()
+        expect(member.get_by_text("The account that owns this space has reached")).to_be_visible()
         check_sizes(member, "account-quota")
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_role("row", name="kims")).to_contain_text("100 kB for all buckets of kim")

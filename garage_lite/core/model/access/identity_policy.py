@@ -79,7 +79,7 @@ def _statement(variables: Variables, members: dict[str, Any]) -> IdentityStateme
     arns = texts_of(resource, "Resource", variables=True)
     for arn in arns:
         if arn != "*" and (not arn.startswith(ARN) or arn == ARN):
-            raise MalformedPolicy(f"A resource must be * or begin with {ARN}BUCKET, not {arn!a}")
+            raise MalformedPolicy(f"A resource must be * or begin with {ARN}NAME, not {arn!a}")
     statement = replace(
         statement,
         objects=Patterns(arn.removeprefix(ARN) for arn in substituted(arns, variables)),

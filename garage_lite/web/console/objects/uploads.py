@@ -115,8 +115,9 @@ async def _target(files: Files, names: FolderNames, at: Found, name: str) -> dic
     if version is None and may_list and top:
         as_file = at.new and (await files.namesake((at.existing + top).encode()))[1]
         if as_file or (not at.new and await names.has(at.existing, top)):
-            text = coded("folder.file", "A file and a folder can't both be named {name}.", name=top)
-            raise InvalidArgument(text)
+            raise InvalidArgument(
+                coded("folder.file", "A file and a folder can't both be named “{name}”.", name=top)
+            )
     shown: dict[str, object] = {"key": key.decode(), "token": version and token_of(version)}
     if version and may_list:
         shown["size"], shown["etag"] = version.size, version.etag_text

@@ -30,18 +30,16 @@ async def visible_buckets(ctx: RequestContext) -> list[Bucket]:
 async def start_folder(ctx: RequestContext) -> dict[str, str] | None:
     """Return the bucket and folder in which the console opens, or None for the list of buckets.
 
-    That is a member's private space, or else the user's only bucket. An administrator can open the
-    members' own buckets, but they do not count.
+    That is the user's only bucket or shared folder. An administrator can open the members' own
+    buckets, but they do not count.
     """
     buckets = await visible_buckets(ctx)
     if not ctx.is_member:
         buckets = [each for each in buckets if not each.documents.get(CREATOR)]
-    elif own := [each for each in buckets if each.documents.get(CREATOR) == ctx.account_id]:
-        buckets = [min(own, key=lambda each: each.created_ms)]
     if len(buckets) != 1:
         return None
-    folders = rights_of(ctx, buckets[0]).folders() if ctx.is_member else []
-    return {"id": buckets[0].id.hex(), "folder": folders[0] if len(folders) == 1 else ""}
+    folders = rights_of(ctx, buckets[0]).folders() if ctx.is_member else [""]
+    return {"id": buckets[0].id.hex(), "folder": folders[0]} if len(folders) == 1 else None
 
 
 def require_own_key(ctx: RequestContext, key_id: str) -> None:

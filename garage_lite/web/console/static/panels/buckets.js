@@ -6,9 +6,9 @@ import { matching, PagedList, readAll, SearchBox, sortedBy } from "../parts/list
 import { ProgressBar, QueryResult, Spinner } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
-import { bytes, number, t } from "../texts.js";
+import { bytes, number, sanitizeName, t } from "../texts.js";
 import { isReadOnly, user } from "../user.js";
-import { html, useEffect, useState } from "../view.js";
+import { html, useEffect, useMemo, useState } from "../view.js";
 import { titleOf } from "./bucket/name.js";
 import { AccountQuota, StateTags } from "./bucket/state.js";
 
@@ -58,15 +58,27 @@ function Buckets({ query }) {
     ${creating && html`<${Create} close=${() => setCreating(false)} />`}`;
 }
 
-const namesOf = (bucket) => [titleOf(bucket), ...bucket.globalAliases].join(" ");
+const namesOf = ({ bucket, name }) => [name, ...bucket.globalAliases].join(" ");
+
+/** A row for each bucket, or for each folder that a member was given. "My files" come first. */
+function placesOf(buckets) {
+  const places = buckets.flatMap((bucket) =>
+    (bucket.member?.folders.length ? bucket.member.folders : [{ folder: "" }]).map(({ folder }) => {
+      const above = [titleOf(bucket), ...sanitizeName(folder).split("/").filter(Boolean)];
+      return { bucket, folder, name: above.pop(), above };
+    }),
+  );
+  return sortedBy(places, ({ bucket, name }) => (bucket.member?.hasDefaultName ? "" : name));
+}
 
 /** The buckets, with one search for their names and their files. */
 function SearchAll({ buckets, query }) {
   const [typed, setTyped] = useState(query.get("search") ?? "");
   useEffect(() => setTyped(query.get("search") ?? ""), [query]);
-  if (buckets.length < 2) return html`<${Table} buckets=${buckets} />`;
+  const places = useMemo(() => placesOf(buckets), [buckets]);
+  if (places.length < 2) return html`<${Table} places=${places} />`;
   const search = typed.trim();
-  const named = matching(buckets, namesOf, search);
+  const named = matching(places, namesOf, search);
   const type = ({ target }) => {
     setTyped(target.value);
     // The browser's Back button then returns from a result to the results.
@@ -74,22 +86,23 @@ function SearchAll({ buckets, query }) {
   };
   return html`
     <div class="files-view"><${SearchBox} label=${t("finder.label")} value=${typed} onInput=${type} /></div>
-    ${named.length > 0 && html`<${Table} buckets=${named} />`}
+    ${named.length > 0 && html`<${Table} places=${named} />`}
     ${search && html`<${Results} key=${search} buckets=${buckets} search=${search} />`}`;
 }
 
-function Table({ buckets }) {
-  return html`<${PagedList} items=${buckets}>${(shown) => html`
+function Table({ places }) {
+  return html`<${PagedList} items=${places}>${(shown) => html`
     <div class="table" tabindex="0" role="region" aria-label=${t("shell.buckets")}><table>
       <thead><tr><th>${t("buckets.name")}</th><th class="number">${t("buckets.size")}</th>
         <th class="number wide-only">${t("buckets.objects")}</th><th class="wide-only">${t("buckets.limit")}</th></tr></thead>
       <tbody>${shown.map(
-        (bucket) => html`
-        <tr key=${bucket.id}>
-          <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: bucket.member?.folders.length === 1 && bucket.member.folders[0].folder })}>${titleOf(bucket)}</a>
-            ${" "}<${StateTags} bucket=${bucket} isBrief /></th>
-          <td class="number">${"bytes" in bucket ? bytes(bucket.bytes) : "–"}</td>
-          <td class="number wide-only">${"bytes" in bucket ? number(bucket.objects) : "–"}</td>
+        ({ bucket, folder, name, above }) => html`
+        <tr key=${bucket.id + folder}>
+          <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: folder })}>${name}</a>
+            ${" "}<${StateTags} bucket=${bucket} isBrief />
+            <div class="soft small-text">${above.join(" / ")}</div></th>
+          <td class="number">${!folder && "bytes" in bucket ? bytes(bucket.bytes) : "–"}</td>
+          <td class="number wide-only">${!folder && "bytes" in bucket ? number(bucket.objects) : "–"}</td>
           <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td>
         </tr>`,
       )}</tbody>

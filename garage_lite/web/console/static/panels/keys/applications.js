@@ -5,7 +5,7 @@ import { Choice, sortedBy } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
 import { QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
-import { sanitizeName, t } from "../../texts.js";
+import { sanitizeName, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { keyBucketName } from "../bucket/name.js";
 
@@ -32,7 +32,7 @@ function Snippets({ id, path }) {
     <p class="hint"><code>${url}</code> ${t(`key.reach_${reach}`)}</p>
     <${Section} title=${t("applications.qr")}><div class="qr-frame"><${Qr} text=${summary} /></div><p class="hint">${t("applications.qr_hint")}</p><//>
     ${snippets.map(({ title, text, hints, page }) => html`<${Section} key=${title} title=${title}>
-      <pre tabindex="0">${text}</pre>${hints.map((hint) => html`<p key=${hint} class="hint">${hint}</p>`)}
+      <pre tabindex="0">${text}</pre>${hints.map((hint) => html`<p key=${hint} class="hint">${serverText(hint)}</p>`)}
       <div class="row"><button class="button small" onClick=${() => withToast(() => copy(text))}>${t("applications.copy")}</button>
         ${page && html`<a href=${`/manual/${page}`} target="_blank">${t("applications.more")}</a>`}</div><//>`)}</div>`}<//>`;
 }
