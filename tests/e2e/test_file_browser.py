@@ -142,6 +142,7 @@ def test_grid_and_previews(page, node, client):
     page.keyboard.press("ArrowLeft")
     expect(dialog.locator("pre")).to_have_text("naïve text")
     headers = client.call("GET", f"{at}/content", key="doc.pdf", view="pdf").headers
+    assert re.match(r"inline;.*doc\.pdf", headers["content-disposition"])
     assert (headers["content-type"], headers["x-content-type-options"]) == (
         "application/pdf",
         "nosniff",
@@ -210,8 +211,10 @@ def test_the_main_button_of_a_move_or_copy_keeps_both(page, node, client, action
     page.get_by_role("button", name="to", exact=True).click()
     expect(page.get_by_text("Destination folder: /to/")).to_be_visible()
     main = page.locator("dialog .primary")
+    page.set_viewport_size(NARROW)
     main.click()
     expect(main).to_have_text("Keep both")
+    expect(main).to_be_in_viewport()
     look(page, "files-keep-both")
     main.click()
     expect(page.get_by_role("dialog")).to_have_count(0)
@@ -262,6 +265,7 @@ def test_every_file_of_a_large_upload_is_checked_and_both_can_be_kept(page, node
     choose(*map(str, range(1000)), "cat.jpg")
     expect(page.get_by_text("Existing: 3")).to_be_visible()
     expect(page.get_by_text("New: 3")).to_be_visible()
+    expect(page.get_by_text("Their contents differ.")).to_be_visible()
     look(page, "files-conflict")
     page.get_by_role("button", name="Cancel").click()
     expect(page.get_by_role("dialog")).to_have_count(0)

@@ -174,7 +174,7 @@ def test_the_report_equals_what_is_stored(f, seed):
 @pytest.mark.parametrize("options", [{}, {"ServerSideEncryption": "AES256"}], ids=["plain", "sse"])
 def test_only_files_with_other_bytes_are_conflicts(f, node, options):
     film, key = os.urandom(9 * MIB), node.create_key(f"app-{len(options)}")
-    grant = {"bucketId": f.at.rpartition("/")[2], "accessKeyId": key.id}
+    grant = {"bucketId": f.at.rpartition("/")[2], "accessKeyId": key.access_key}
     bucket = node.asked("AllowBucketKey", grant | {"permissions": {"write": True}})
     old = {"empty": b"", "note": b"same", "film": film, "edited.mov": film}
     with closing(boto_client(Site(node.endpoint, key))) as s3:

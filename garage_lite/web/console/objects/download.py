@@ -85,11 +85,12 @@ def _headers(file: File, query: Mapping[str, str]) -> list[tuple[str, str]]:
     kind = media_type(dict(file.version.meta.headers).get("content-type"), file.key)
     shown = inline_type(kind, as_text=view == "text") if view else None
     headers = _safety(file, {} if view == "screen" else query)  # The JPEG may be possible later.
+    name = file.key.decode("utf-8", "replace").rstrip("/").rpartition("/")[2] or "file"
     if view == "pdf":
         shown, headers = "application/pdf", headers | {"Content-Security-Policy": _PDF_POLICY}
+        headers["Content-Disposition"] = attachment(name).replace("attachment", "inline", 1)
     if shown is None:
-        name = file.key.decode("utf-8", "replace").rstrip("/").rpartition("/")[2]
-        headers["Content-Disposition"] = attachment(name or "file")
+        headers["Content-Disposition"] = attachment(name)
     headers["Content-Type"] = shown or "application/octet-stream"
     return [*headers.items(), *file_headers(file.version)]
 

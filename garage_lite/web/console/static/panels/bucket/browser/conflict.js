@@ -135,6 +135,7 @@ function ask(taken, earlier) {
   const row = (item) => html`<li><div><strong>${sanitizeName(item.key)}</strong>
     ${describe("browser.existing_file", earlier.get(nameOf(item))?.file ?? item.stored)}
     ${describe("browser.new_file", item.file)}
+    ${!item.error && item.stored.etag && html`<p class="small-text">${t("uploads.differs")}</p>`}
     ${item.error && html`<p class="small-text">${t("uploads.not_compared")} ${errorText(item.error)}</p>`}</div></li>`;
   return new Promise((answer) => {
     const button = (choice, text, style = "") => html`<button class="button ${style}"
