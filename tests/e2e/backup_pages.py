@@ -22,6 +22,11 @@ def press(page, name):
     page.get_by_role("button", name=name, exact=True).click()
 
 
+def from_menu(page, name, destination=None):
+    (destination or page).get_by_role("button", name="Restore and more").last.click()
+    page.get_by_role("dialog").get_by_text(name, exact=True).click()
+
+
 def log_in(page, box, password):
     page.context.clear_cookies()
     page.goto(f"{box.url}/login")

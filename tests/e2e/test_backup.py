@@ -19,6 +19,7 @@ from tests.e2e.backup_pages import (
     claim,
     enter_passphrase,
     expect_restored,
+    from_menu,
     log_in,
     look,
     open_overview,
@@ -57,13 +58,13 @@ def download(box, key):
 
 
 def turn_off(page, destination):
-    destination.get_by_role("button", name="Turn off").click()
+    from_menu(page, "Turn off", destination)
     schedule(page)
     expect(destination).to_have_count(0)
 
 
 def change_the_passphrase(page, old):
-    press(page, "New passphrase")
+    from_menu(page, "New passphrase")
     page.get_by_label("Choose my own").check()
     for label in ("Your passphrase", "Type it again"):
         page.get_by_label(label).fill("password2026")
@@ -82,7 +83,7 @@ def damage_and_unplug(page, box, machine):
     with largest_pack(folder).open("r+b") as pack:
         pack.seek(1_000_000)
         pack.write(b"damaged")
-    press(page, "Verify the backup")
+    from_menu(page, "Verify the backup")
     expect(page.get_by_text("The verification failed")).to_be_visible(**SLOW)
     disk = machine.unplug("sdb")
     press(page, "Back up now")
@@ -91,17 +92,23 @@ def damage_and_unplug(page, box, machine):
     assert not list((box.directory / "srv").iterdir())
     machine.plug(disk)  # The node notices this, and its run repairs the damage.
     expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
-    press(page, "Verify the backup")
+    from_menu(page, "Verify the backup")
     expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
     expect(page.get_by_text("The last check of the whole backup ended")).to_be_visible()
 
 
 def restore_the_deleted_file(page):
-    page.get_by_role("link", name="Restore files").click()
+    from_menu(page, "Restore files")
     page.get_by_role("link", name="photos").click()
     expect(page.get_by_text("This backup has nothing here.")).to_be_visible()
     page.get_by_label("Backup", exact=True).select_option(index=1)
     press(page, "Restore cat")
+    overwrite = page.get_by_label("Replace files that have changed since")
+    expect(overwrite).not_to_be_checked()
+    overwrite.check()
+    expect(page.get_by_text("This can replace 1 current file.")).to_be_visible()
+    look(page, "backup-overwrite")
+    overwrite.uncheck()
     schedule(page)
     expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
     look(page, "backup-browser")
@@ -120,9 +127,18 @@ def back_up_to_a_folder(page, folder):
     destination = page.get_by_role("article", name=str(folder))
     expect(destination).to_contain_text("Not encrypted")
     expect(destination).to_contain_text("Last successful backup:", **SLOW)
-    destination.get_by_role("button", name="Change").click()
+    expect(destination.get_by_role("button")).to_have_text(["Back up now", "Restore and more"])
+    destination.locator(".primary").click()
+    expect(destination).to_contain_text("History: 2 backups", **SLOW)
+    destination.get_by_role("button", name="Restore and more").click()
+    picture(page, "backup-menu-wide")
+    look(page, "backup-menu")
+    press(page, "Change")
+    expect(page.get_by_label("Latest")).to_have_value("3")
+    expect(page.locator("dialog :is(.danger, .notice)")).to_have_count(0)
     for label, count in {"Latest": "1", "Daily": "0", "Weekly": "0", "Monthly": "0"}.items():
         page.get_by_label(label).fill(count)
+    expect(page.get_by_text("permanently deletes up to 1 of the 2 backups")).to_be_visible()
     look(page, "backup-settings")
     schedule(page)
     expect(destination).to_contain_text("keeps the latest backup.")
@@ -168,7 +184,7 @@ def old(browser, tmp_path_factory):
         schedule(page)
         passphrase = read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
-        press(page, "Pause")
+        from_menu(page, "Pause")
         expect(page.get_by_text("Paused since")).to_be_visible()
         expect(page.get_by_role("button", name="Back up now")).to_be_hidden()
         look(page, "backup-paused")

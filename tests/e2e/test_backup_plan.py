@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.backup_pages import SLOW, press, schedule
+from tests.e2e.backup_pages import SLOW, from_menu, press, schedule
 from tests.e2e.browser import PASSWORD
 from tests.e2e.rescue import look
 from tests.process import REGION
@@ -46,7 +46,7 @@ def test_a_bucket_is_left_out_and_two_folders_take_turns(page, node, tmp_path):
     look(page, "plan-add")
     schedule(page)
     expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
-    page.get_by_role("link", name="Restore files").click()
+    from_menu(page, "Restore files")
     expect(page.get_by_text("this backup has none of its files")).to_be_visible(**SLOW)
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("none of this node’s backups: films")).to_be_visible(**SLOW)
@@ -59,7 +59,7 @@ def test_a_bucket_is_left_out_and_two_folders_take_turns(page, node, tmp_path):
     schedule(page)
     expect(page.get_by_text("This rotated disk is away.")).to_be_visible(**SLOW)
     expect(page.get_by_text("Last successful backup:")).to_have_count(2, **SLOW)
-    page.get_by_role("button", name="Choose buckets").last.click()
+    from_menu(page, "Choose buckets")
     page.get_by_label("photos").uncheck()
     look(page, "plan-buckets")
     schedule(page)

@@ -170,6 +170,7 @@ def delete_the_file(page):
 
 def restore_from_the_backup(page):
     go_to(page, "Settings")
+    page.get_by_role("button", name="Restore and more").click()
     follow(page, "Restore files", "family")
     expect(page.get_by_role("button", name=f"Restore {LOST}")).to_be_visible()
     expect(page.get_by_text("Disk WD Elements")).to_be_visible()

@@ -19,9 +19,10 @@ export function Dialog({ title, close, wide, children }) {
     </dialog>`;
 }
 
-/** A form in a dialog. If `submit(fields)` throws, the dialog shows the error and stays open. */
+/** A form in a dialog. If `submit(fields)` throws, the dialog shows the error and stays open.
+ * With a null `done`, it also stays open after a success. */
 export const FormDialog = ({ title, wide, ...form }) => html`
-  <${Dialog} title=${title} close=${form.close} wide=${wide}><${Form} ...${form} done=${form.close} /><//>`;
+  <${Dialog} title=${title} close=${form.close} wide=${wide}><${Form} done=${form.close} ...${form} /><//>`;
 
 /** A button that opens a FormDialog. `label` is also the default of its title and of its action. */
 export function DialogButton({ label, kind = "", disabled, ...form }) {

@@ -1,6 +1,6 @@
 // The progress and the report of a job on files, in its dialog and in the list in the corner.
-import { request } from "../api.js";
-import { emit } from "../events.js";
+import { request, useQuery } from "../api.js";
+import { useEvent } from "../events.js";
 import {
   announceChange,
   cancelJob,
@@ -11,10 +11,10 @@ import {
   startJob,
 } from "../folder-jobs.js";
 import { bytes, sanitizeName, t } from "../texts.js";
-import { html, useEffect, useState } from "../view.js";
+import { html, useEffect, useRef } from "../view.js";
 import { Job, POLL_SECONDS } from "./job.js";
 import { Notice } from "./status.js";
-import { toast, withToast } from "./toasts.js";
+import { reloadAfter, toast, withToast } from "./toasts.js";
 
 /** Return one sentence on what the job has done. */
 export function doneText(job) {
@@ -110,51 +110,33 @@ function titleOf({ kind, name, items, bucket, owner, isOwn }) {
 }
 
 /** Follow the jobs that no dialog shows, for as long as one is active. */
-function useJobList() {
-  const [jobs, setJobs] = useState([]);
-  useEffect(() => {
-    let timer;
-    let active = new Set();
-    const poll = async () => {
-      let isDue = true;
-      try {
-        const found = (await request("/api/jobs")).filter(({ id }) => !inDialogs.has(id));
-        const ended = found.filter((job) => !isActive(job) && (job.isOwn || active.has(job.id)));
-        const clean = ended.filter((job) => job.isOwn && isClean(job));
-        active = new Set(found.filter(isActive).map(({ id }) => id));
-        isDue = active.size > 0;
-        setJobs(found.filter((job) => isActive(job) || (job.isOwn && !isClean(job))));
-        ended.flatMap((job) => [job.bucketId, job.toBucketId]).forEach(announceChange);
-        clean.forEach((job) => toast(doneText(job)));
-        await Promise.all(clean.map(dismissJob));
-      } catch (error) {
-        console.warn(error); // The node may be restarting.
-      }
-      clearTimeout(timer);
-      if (isDue && timer !== null) timer = setTimeout(poll, POLL_SECONDS * 1000);
-    };
-    poll();
-    addEventListener("job-started", poll);
-    return () => {
-      clearTimeout(timer);
-      timer = null;
-      removeEventListener("job-started", poll);
-    };
-  }, []);
-  return [jobs, setJobs];
-}
-
 export function JobList() {
-  const [jobs, setJobs] = useJobList();
-  const dismiss = (job) =>
-    withToast(async () => {
-      await dismissJob(job);
-      setJobs((now) => now.filter(({ id }) => id !== job.id));
-    });
+  const active = useRef(new Set());
+  const poll = async (signal) => {
+    const found = (await request("/api/jobs", { signal })).filter(({ id }) => !inDialogs.has(id));
+    const ended = found.filter(
+      (job) => !isActive(job) && (job.isOwn || active.current.has(job.id)),
+    );
+    const clean = ended.filter((job) => job.isOwn && isClean(job));
+    active.current = new Set(found.filter(isActive).map(({ id }) => id));
+    ended.flatMap((job) => [job.bucketId, job.toBucketId]).forEach(announceChange);
+    clean.forEach((job) => toast(doneText(job)));
+    await Promise.all(clean.map(dismissJob));
+    return found.filter((job) => isActive(job) || (job.isOwn && !isClean(job)));
+  };
+  const { data, error, reload } = useQuery(poll, []);
+  useEvent("job-started", reload);
+  useEffect(() => {
+    // After an error, the node may be restarting.
+    const timer = (error || data?.some(isActive)) && setTimeout(reload, POLL_SECONDS * 1000);
+    return () => clearTimeout(timer);
+  }, [data, error]);
+  const jobs = data ?? [];
+  const dismiss = (job) => reloadAfter(dismissJob(job), reload);
   const replacing = (job) => async (bucket, fields) => {
     await startJob(bucket, fields);
     await dismissJob(job);
-    emit("job-started");
+    await reload();
   };
   return (
     jobs.length > 0 &&

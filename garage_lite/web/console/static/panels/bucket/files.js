@@ -109,13 +109,17 @@ function SelectionActions({ bucket, at, selection, open, packing, download }) {
     : keys.every((key) => mayWrite(bucket, key));
   const isReadable = keys.every((key) => isGiven(bucket, key));
   const mayCopy = isReadable && !isReadOnly();
+  const button = (
+    icon,
+    text,
+    isEnabled,
+    act,
+    style = "",
+  ) => html`<button class="button small ${style}"
+    disabled=${!isEnabled} onClick=${act}><${Icon} name=${icon} />${t(text)}</button>`;
   return html`<${SelectionBar} selection=${selection}>
-    <button class="button small" disabled=${packing || !isReadable} onClick=${download}><${Icon} name="down" />
-      ${t("download")}</button>
-    <button class="button small" disabled=${!isWritable} onClick=${() => open("move")}><${Icon} name="move" />
-      ${t("browser.move")}</button>
-    <button class="button small" disabled=${!mayCopy} onClick=${() => open("copy")}><${Icon} name="copy" />
-      ${t("browser.copy")}</button>
-    <button class="button small danger" disabled=${!isWritable} onClick=${() => open("delete")}><${Icon} name="trash" />
-      ${t("delete")}</button><//>`;
+    ${button("down", "download", isReadable && !packing, download)}
+    ${button("move", "browser.move", isWritable, () => open("move"))}
+    ${button("copy", "browser.copy", mayCopy, () => open("copy"))}
+    ${button("trash", "delete", isWritable, () => open("delete"), "danger")}<//>`;
 }

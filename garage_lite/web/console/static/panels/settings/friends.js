@@ -163,6 +163,6 @@ function RemoveDialog({ friend: { name, here, there }, close, next }) {
   };
   return html`<${FormDialog} title=${t("friends.remove_title", { name })} action=${t("friends.remove")} danger close=${close} submit=${submit}>
     <p>${t("friends.remove_hint")}</p>${there && html`<${Notice} kind="warn">${t("friends.remove_there")}<//>`}
-    ${here && here.used !== 0 && html`<${Check} label=${t("friends.delete")} hint=${t("friends.delete_hint", here)} name="deleteBackup" />`}
+    ${here && here.used !== 0 && html`<${Check} label=${t("friends.delete") + (here.used ? ` (${bytes(here.used)})` : "")} hint=${t("friends.delete_hint", here)} name="deleteBackup" />`}
     <${Password} label=${t("friends.own_password")} /><//>`;
 }

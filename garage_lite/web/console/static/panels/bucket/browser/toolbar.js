@@ -50,27 +50,16 @@ export function useView(files, at) {
 /** `download` is set if the folder can be downloaded as a whole. */
 export function Toolbar({ bucket, at, options, add, open, download, packing }) {
   const [expanded, setExpanded] = useState(false);
+  const button = (icon, text, act, disabled) => html`<button class="button" disabled=${disabled}
+    onClick=${act}><${Icon} name=${icon} />${t(text)}</button>`;
   return html`<div class="stack files-tools ${expanded ? "" : "collapsed"}">
     <div class="files-head">
       ${at && html`<${Path} bucket=${bucket} at=${at} />`}
       <div class="row">
-        ${
-          mayWrite(bucket, at) &&
-          html`<${UploadButtons} add=${add} />
-        <button class="button" onClick=${() => open("folder")}><${Icon} name="folder" />
-          ${t("files.new_folder")}</button>`
-        }
-        ${
-          isGiven(bucket, at) &&
-          !isReadOnly() &&
-          html`<button class="button" onClick=${() => open("share", { key: at })}><${Icon} name="share" />
-          ${t("share")}</button>`
-        }
-        ${
-          download &&
-          html`<button class="button" disabled=${packing} onClick=${download}><${Icon} name="down" />
-          ${t("files.zip")}</button>`
-        }
+        ${mayWrite(bucket, at) && html`<${UploadButtons} add=${add} />`}
+        ${mayWrite(bucket, at) && button("folder", "files.new_folder", () => open("folder"))}
+        ${isGiven(bucket, at) && !isReadOnly() && button("share", "share", () => open("share", { key: at }))}
+        ${download && button("down", "files.zip", download, packing)}
       </div>
     </div>
     <${ViewOptions} ...${options} />

@@ -54,7 +54,7 @@ export function AddDialog({ close, added, suggested }) {
   const { volumes = [], disks = [] } = result.data ?? {};
   const obstacle = (volume) => (volume.holdsData ? "backup.holds_data" : volume.isCurrent && "destination.in_use");
   const onSuggested = volumes.filter((each) => each.disk === suggested && !obstacle(each)).sort((a, b) => b.size - a.size)[0];
-  // Formatting is preselected only for a suggested disk that is empty.
+  // A disk that must be formatted is preselected only if the owner chose it and it is empty.
   const chosen = picked ?? (onSuggested ?? disks.find(({ name, state }) => name === suggested && state === "empty"))?.id ?? volumes.find((each) => !obstacle(each))?.id ?? FOLDER;
   const disk = disks.find(({ id }) => id === chosen);
   const submit = async ({ place, interval, allowSameDisk, force, ...fields }) => {

@@ -6,13 +6,14 @@ import { AsyncButton } from "../../../parts/async-button.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { Choice, PagedList, readAll } from "../../../parts/list.js";
-import { ErrorNotice, QueryResult } from "../../../parts/status.js";
+import { ErrorNotice, Notice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
 import { withToast } from "../../../parts/toasts.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { bucketName } from "../../../typed.js";
 import { html, useState } from "../../../view.js";
+import { measure } from "../../bucket/browser/folder-size.js";
 import { bucketOptions } from "../../bucket/name.js";
 import { Check, VERBATIM } from "../../transfer/server.js";
 import { Listing, fetchListing } from "./listing.js";
@@ -113,6 +114,13 @@ function RestoreDialog({ destination, at, bucket, scope, close, started }) {
     <${QueryResult} result=${result}>${() => html`<div class="stack">
       <${Choice} label=${t("retrieve.into")} name="target" options=${options} after=${[{ value: NEW, text: t("retrieve.new_bucket") }]} value=${target} setValue=${setPicked} />
       ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
-        : html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" />`}
+        : html`<${Overwrite} key=${target} bucketId=${target} scope=${scope} />`}
       <${Password} /></div>`}<//><//>`;
+}
+
+function Overwrite({ bucketId, scope }) {
+  const [isOn, setOn] = useState(false);
+  const result = useQuery((signal) => isOn && (scope.key ? { files: 1 } : measure(bucketId, scope.prefix ?? "", signal)), [isOn]);
+  return html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" onChange=${({ target }) => setOn(target.checked)} />
+    <${QueryResult} result=${result}>${({ files }) => files > 0 && html`<${Notice} kind="warn">${t("retrieve.replaces", { n: files })}<//>`}<//>`;
 }

@@ -1,7 +1,7 @@
 // The scheduled backups: each destination with its state, its history and its actions.
 import { change, read, request, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
-import { FormDialog, Password } from "../../../parts/dialog.js";
+import { Dialog, FormDialog, Password } from "../../../parts/dialog.js";
 import { Job, useJobs } from "../../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { reloadAfter } from "../../../parts/toasts.js";
@@ -48,18 +48,17 @@ export function Backup() {
         <div><button class="button" onClick=${() => setAdding(true)}>${t(destinations.length ? "destination.add" : "backup.set_up")}</button></div></div></div>`}<//>
     ${isAdding && html`<${AddDialog} suggested=${suggested} close=${closeAdding} added=${added} />`}
     ${ChosenDialog && html`<${ChosenDialog} entry=${chosen} title=${titleOf(chosen, places[chosen.destination])} dialog=${dialog}
-      close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
+      open=${(name) => setDialog({ ...dialog, name })} close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
 }
 
+const isIdle = ({ rotation, state }) => !rotation?.isAway && state === "idle";
+
 function Destination({ entry, place, open, reload }) {
-  const { destination, lastGood, lastError, lastVerification, isEncrypted, waiting } = entry;
+  const { destination, lastError, lastVerification, isEncrypted, waiting } = entry;
   const start = (operation) => () => reloadAfter(change(operation, undefined, { destination }), reload);
   const opener = (name, text) => html`<button key=${name} class="button small" onClick=${() => open(name)}>${text}</button>`;
-  const isAway = entry.rotation?.isAway;
-  const isIdle = !isAway && entry.state === "idle";
   const isPaused = entry.state === "paused";
-  const mayRun = isIdle || (entry.state === "verifying" && !entry.isRunRequested);
-  const hasBackup = Boolean(lastGood) || entry.generations > 0;
+  const mayRun = isIdle(entry) || (entry.state === "verifying" && !entry.isRunRequested);
   const needsForce = lastError?.messageCode === "backup.needs_force";  // The verified backup may be gone.
   const verdict = lastVerification?.error ? "backup.verify_failed" : lastVerification?.isSample ? "destination.sampled" : "backup.verified";
   return html`<article class="stack transfer" aria-label=${sanitizeName(destination)}>
@@ -83,11 +82,27 @@ function Destination({ entry, place, open, reload }) {
     <${Checked} check=${entry.check} />
     <${History} entry=${entry} />
     <div class="row">
-      ${mayRun && html`<${AsyncButton} key="now" class="button small" run=${start("StartBackup")}>${t("backup.now")}<//>`}
-      ${isIdle && hasBackup && html`<${AsyncButton} key="verify" class="button small" run=${start("VerifyBackup")}>${t("backup.verify")}<//>`}
-      <${AsyncButton} key="pause" class="button small" run=${start(isPaused ? "ResumeBackup" : "PauseBackup")}>${t(isPaused ? "destination.resume" : "destination.pause")}<//>
-      ${hasBackup && !isAway && html`<a key="browse" class="button small" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
-      ${opener("sheet", t("sheet.title"))}${isEncrypted && opener("passphrase", t("sheet.change"))}${!isAway && [opener("buckets", t("plan.choose")), opener("settings", t("destination.change"))]}${opener("off", t("destination.off"))}</div></article>`;
+      ${(mayRun || isPaused) && html`<${AsyncButton} key="main" class="button primary" run=${start(isPaused ? "ResumeBackup" : "StartBackup")}>
+        ${t(isPaused ? "destination.resume" : "backup.now")}<//>`}
+      <button key="menu" class="button" aria-haspopup="dialog" onClick=${() => open("menu")}>${t("destination.more")}</button></div></article>`;
+}
+
+function Menu({ entry, title, open, close, reload }) {
+  const { destination } = entry;
+  const isHere = !entry.rotation?.isAway;
+  const hasBackup = Boolean(entry.lastGood) || entry.generations > 0;
+  const start = (operation) => {
+    close();
+    reloadAfter(change(operation, undefined, { destination }), reload);
+  };
+  const item = (text, act, name) => html`<button key=${name} class="button quiet" onClick=${() => act(name)}>${t(text)}</button>`;
+  return html`<${Dialog} title=${title} close=${close}><div class="entry-menu">
+    ${hasBackup && isHere && html`<a class="button quiet" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
+    ${hasBackup && isIdle(entry) && item("backup.verify", start, "VerifyBackup")}
+    ${item("sheet.title", open, "sheet")}${entry.isEncrypted && item("sheet.change", open, "passphrase")}
+    ${isHere && [item("plan.choose", open, "buckets"), item("destination.change", open, "settings")]}
+    ${entry.state !== "paused" && item("destination.pause", start, "PauseBackup")}${item("destination.off", open, "off")}</div>
+    <div class="actions"><button class="button" onClick=${close}>${t("close")}</button></div><//>`;
 }
 
 function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {
@@ -99,4 +114,4 @@ function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }
     <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
 }
 
-const DIALOGS = { off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet, passphrase: PassphraseDialog };
+const DIALOGS = { menu: Menu, off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet, passphrase: PassphraseDialog };

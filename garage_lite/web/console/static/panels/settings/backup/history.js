@@ -1,7 +1,7 @@
 // A destination's generations, and the settings that decide how many there are.
 import { change, read, useQuery } from "../../../api.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
-import { QueryResult, Tag } from "../../../parts/status.js";
+import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
@@ -37,6 +37,9 @@ function Generations({ entry: { destination, generations: count, lastGood, lastE
 /** The dialog named "history" proposes the usual numbers instead of the current ones. */
 export function SettingsDialog({ entry, title, dialog, close, reload }) {
   const retention = dialog.name === "history" ? SUGGESTED : entry.retention;
+  const [counts, setCounts] = useState(retention);
+  const isLowered = PERIODS.some((period) => counts[period] < entry.retention[period]);
+  const atRisk = isLowered ? entry.generations - Math.max(counts.last, 1) : 0;
   const [send, forceField] = useForce(entry.lastError);
   const submit = async (fields) => {
     const { accessKeyId, secretAccessKey, sessionToken } = fields;
@@ -50,12 +53,13 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
     await reload();
     toast(t("saved"));
   };
-  return html`<${FormDialog} title=${title} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${title} action=${t("save")} danger=${isLowered} close=${close} submit=${submit}>
     <${IntervalField} seconds=${entry.intervalSeconds} /><${RotateField} entry=${entry} />
     <fieldset class="stack"><legend>${t("generations.how_many")}</legend>
       <div class="counts">${PERIODS.map((period) => html`<${Field} key=${period} label=${t(`generations.${period}`)} name=${period} type="number" required
-        min=${period === "last" ? 1 : 0} max=${COUNT_MAX} defaultValue=${String(retention[period])} />`)}</div>
-      <p class="hint">${t("generations.hint")}</p></fieldset>
+        min=${period === "last" ? 1 : 0} max=${COUNT_MAX} defaultValue=${String(retention[period])} onValue=${(n) => setCounts({ ...counts, [period]: Number(n) || 0 })} />`)}</div>
+      <p class="hint">${t("generations.hint")}</p>
+      ${atRisk > 0 && html`<${Notice} kind="warn">${t("generations.deletes", { n: atRisk, total: entry.generations })}<//>`}</fieldset>
     ${entry.kind !== "folder" && html`<${BandwidthFields} bandwidth=${entry.bandwidth} />`}
     ${entry.kind === "s3" && html`<${Field} label=${t("key.id")} name="accessKeyId" required defaultValue=${entry.accessKeyId} ...${VERBATIM} />
       <${Field} label=${t("key.secret")} hint=${t("transfer.secret_kept")} name="secretAccessKey" type="password" autocomplete="new-password" />

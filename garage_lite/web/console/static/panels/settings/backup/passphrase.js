@@ -3,7 +3,7 @@ import { request } from "../../../api.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { Notice } from "../../../parts/status.js";
 import { t } from "../../../texts.js";
-import { html, useRef, useState } from "../../../view.js";
+import { html, useState } from "../../../view.js";
 import { Check, VERBATIM } from "../../transfer/server.js";
 import { RecoverySheet } from "./sheet.js";
 
@@ -11,19 +11,15 @@ export function PassphraseDialog(props) {
   const { entry, close, reload } = props;
   const [isChosen, setChosen] = useState(false);
   const [sheet, setSheet] = useState(null);
-  const fetched = useRef(null);
   if (sheet) return html`<${RecoverySheet} ...${props} dialog=${{ sheet }} />`;
   const submit = async ({ password, passphrase, again }) => {
     if (passphrase !== again) throw new Error(t("sheet.change_differs"));
     const body = { password, passphrase, destination: entry.destination };
-    try {
-      fetched.current = await request("/api/backup/passphrase", { body });
-    } finally {
-      await reload(); // A change that was interrupted may have left a passphrase to confirm.
-    }
+    // A change that was interrupted may have left a passphrase to confirm.
+    setSheet(await request("/api/backup/passphrase", { body }).finally(reload));
   };
   return html`<${FormDialog} title=${t("sheet.change")} action=${t("sheet.change")} submit=${submit}
-    close=${() => (fetched.current ? setSheet(fetched.current) : close())}>
+    close=${close} done=${null}>
     <p>${t("sheet.change_hint")}</p>
     <${Notice} kind="warn">${t("sheet.change_limits")} ${t(`sheet.change_${entry.kind}`)}<//>
     <${Check} label=${t("sheet.change_own")} checked=${isChosen}

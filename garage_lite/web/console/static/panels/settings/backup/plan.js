@@ -3,7 +3,7 @@ import { change, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
 import { Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { fromGigabytes } from "../../../parts/gigabytes.js";
-import { PagedList } from "../../../parts/list.js";
+import { Choice, PagedList } from "../../../parts/list.js";
 import { Notice, QueryResult } from "../../../parts/status.js";
 import { toast } from "../../../parts/toasts.js";
 import { bytes, dateTime, number, serverText, t } from "../../../texts.js";
@@ -60,14 +60,9 @@ export function RotateWithField() {
   const places = usePlaces(data);
   const folders = (data?.destinations ?? []).filter(({ kind }) => kind === "folder");
   if (!folders.length) return null;
-  const option = (each) =>
-    html`<option key=${each.destination} value=${each.destination}>
-      ${titleOf(each, places[each.destination])}</option>`;
-  const select = (attributes) =>
-    html`<select ...${attributes}>
-      <option value="">${t("plan.rotate_none")}</option>${folders.map(option)}</select>`;
-  return html`<${Field} label=${t("plan.rotate_with")} hint=${t("plan.rotate_hint")}
-    name="rotateWith">${select}<//>`;
+  const option = (to) => ({ value: to.destination, text: titleOf(to, places[to.destination]) });
+  return html`<${Choice} label=${t("plan.rotate_with")} hint=${t("plan.rotate_hint")} name="rotateWith"
+    before=${[{ value: "", text: t("plan.rotate_none") }]} options=${folders.map(option)} />`;
 }
 
 export const RotateField = ({ entry }) =>

@@ -5,7 +5,7 @@ import { Dialog, Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { saveFile } from "../../../parts/save-file.js";
 import { toast } from "../../../parts/toasts.js";
 import { date, t } from "../../../texts.js";
-import { html, useRef, useState } from "../../../view.js";
+import { html, useState } from "../../../view.js";
 import { VERBATIM } from "../../transfer/server.js";
 
 const BLANK = "_".repeat(28);
@@ -37,7 +37,6 @@ const asText = ({ heading, facts, steps, notes }) => `${[
 export function RecoverySheet({ entry, title, dialog, close, reload }) {
   const [sheet, setSheet] = useState(dialog.sheet);
   const [isConfirming, setConfirming] = useState(dialog.name === "confirm");
-  const fetched = useRef(null);
   const { destination } = entry;
   if (isConfirming) {
     const confirm = async ({ passphrase }) => {
@@ -50,11 +49,9 @@ export function RecoverySheet({ entry, title, dialog, close, reload }) {
       <div><button type="button" class="button small" onClick=${() => setConfirming(false)}>${t("sheet.show")}</button></div><//>`;
   }
   if (!sheet) {
-    const load = async ({ password }) => {
-      fetched.current = await request("/api/backup/sheet", { body: { password, destination } });
-    };
+    const load = async ({ password }) => setSheet(await request("/api/backup/sheet", { body: { password, destination } }));
     return html`<${FormDialog} key="password" title=${t("sheet.title")} action=${t("sheet.show")} submit=${load}
-      close=${() => (fetched.current ? setSheet(fetched.current) : close())}><p>${t("sheet.password_why")}</p><${Password} /><//>`;
+      close=${close} done=${null}><p>${t("sheet.password_why")}</p><${Password} /><//>`;
   }
   const texts = contents(entry, title, sheet);
   return html`<${Dialog} key="sheet" title=${texts.heading} close=${close} wide><div class="sheet stack">

@@ -14,11 +14,8 @@ export function TrialRestore() {
   };
   const action = html`<button class="button small" onClick=${() => setAsking(true)}>${t("restore.trial_end")}</button>`;
   const text = t(hasEnded ? "restore.trial_ended" : "restore.trial_on");
+  const dialog = html`<${FormDialog} title=${t("restore.trial_end")} action=${t("restore.trial_end")} danger
+    submit=${submit} close=${() => setAsking(false)}><p>${t("restore.trial_end_hint")}</p><${Password} /><//>`;
   return html`<${Notice} kind="warn" action=${!hasEnded && action}>${text}<//>
-    ${isAsking && html`<${EndDialog} submit=${submit} close=${() => setAsking(false)} />`}`;
+    ${isAsking && dialog}`;
 }
-
-const EndDialog = (
-  props,
-) => html`<${FormDialog} title=${t("restore.trial_end")} action=${t("restore.trial_end")} danger ...${props}>
-  <p>${t("restore.trial_end_hint")}</p><${Password} /><//>`;
