@@ -29,10 +29,12 @@ APPLICATIONS = {
 MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
 NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 HELM = ROOT / "build" / "helm" / "bin" / "helm"
+GECKODRIVER = ROOT / "build" / "geckodriver" / "bin" / "geckodriver"
 CONDA_PACKAGES = {
     MINIO_CLIENT: "minio-client",
     NEWEST_PYTHON: "python=3.15",
     HELM: "kubernetes-helm",
+    GECKODRIVER: "geckodriver",
 }
 """Programs that Debian 12 lacks, and the package of each on conda-forge."""
 

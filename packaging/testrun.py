@@ -90,6 +90,8 @@ REQUIREMENTS: Final = {
         | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go", "vips": "libvips-tools"},
         libraries=("libc6-dev",),
         node_modules=True,
+        from_conda=(environment.GECKODRIVER,),
+        outside_selection=("firefox-esr", "webkit2gtk-driver", "xvfb"),
     ),
     "applications": Requirements(
         {
@@ -269,7 +271,7 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     """Install what these tiers or parts need, as far as this user can.
 
     CI's `selection` has no test of the applications from PyPI, which take minutes to install,
-    and none that runs Helm.
+    and none that runs Helm or Firefox.
     """
     needs = [REQUIREMENTS[name] for name in names]
     commands = dict(COMMON_COMMANDS)
@@ -284,7 +286,7 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     if not selection and any(each.applications for each in needs):
         environment.ensure_applications()
     for program in (program for each in needs for program in each.from_conda):
-        if selection and program == environment.HELM:
+        if selection and program in (environment.HELM, environment.GECKODRIVER):
             continue
         if not environment.ensure_from_conda(program):
             _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")
