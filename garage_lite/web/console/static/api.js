@@ -62,7 +62,7 @@ export async function fetchOk(path, { method, query = {}, body, password, header
     if (error.name === "AbortError") throw error;
     throw new ApiError(0, "Unreachable", error.message);
   }
-  noteOffline(response);
+  if (response.headers.get("Content-Type")?.includes("json")) noteOffline(response); // A file may be cached.
   if (response.ok) return response;
   throw responseError(response.status, await response.text());
 }
