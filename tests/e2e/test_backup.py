@@ -107,6 +107,7 @@ def restore_the_deleted_file(page):
     expect(overwrite).not_to_be_checked()
     overwrite.check()
     expect(page.get_by_text("This can replace 1 current file.")).to_be_visible()
+    expect(page.locator("dialog .primary.danger")).to_be_visible()
     look(page, "backup-overwrite")
     overwrite.uncheck()
     schedule(page)
@@ -138,10 +139,13 @@ def back_up_to_a_folder(page, folder):
     expect(page.locator("dialog :is(.danger, .notice)")).to_have_count(0)
     for label, count in {"Latest": "1", "Daily": "0", "Weekly": "0", "Monthly": "0"}.items():
         page.get_by_label(label).fill(count)
-    expect(page.get_by_text("permanently deletes up to 1 of the 2 backups")).to_be_visible()
+    expect(page.get_by_text("up to 1 of the 2 backups will be deleted")).to_be_visible()
     look(page, "backup-settings")
     schedule(page)
     expect(destination).to_contain_text("keeps the latest backup.")
+    destination.locator(".primary").click()
+    expect(destination).to_contain_text("History: 1 backup", **SLOW)
+    expect(destination.locator(".primary")).to_be_enabled(**SLOW)
     turn_off(page, destination)
 
 

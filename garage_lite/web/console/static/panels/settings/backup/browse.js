@@ -97,6 +97,7 @@ const Entry = ({ icon, name, href, facts, restore }) => html`<li><${Icon} name=$
 function RestoreDialog({ destination, at, bucket, scope, close, started }) {
   const result = useQuery(async (signal) => bucketOptions(await readAll("ListBuckets", signal)), []);
   const [picked, setPicked] = useState(null);
+  const [replaces, setReplaces] = useState(false);
   const options = result.data ?? [];
   const target = picked ?? options.find(({ value }) => value === bucket.id)?.value ?? NEW;
   const submit = async ({ name, overwrite, password }) => {
@@ -110,17 +111,16 @@ function RestoreDialog({ destination, at, bucket, scope, close, started }) {
     started({ ...(await change("RestoreFromBackup", body, undefined, password)), title });
   };
   const title = t("retrieve.scope", { name: sanitizeName(scope.key ?? scope.prefix ?? labelOf(bucket)), when: dateTime(at) });
-  return html`<${FormDialog} title=${title} action=${t("restore.start")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${title} action=${t("restore.start")} danger=${replaces && target !== NEW} close=${close} submit=${submit}>
     <${QueryResult} result=${result}>${() => html`<div class="stack">
       <${Choice} label=${t("retrieve.into")} name="target" options=${options} after=${[{ value: NEW, text: t("retrieve.new_bucket") }]} value=${target} setValue=${setPicked} />
       ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
-        : html`<${Overwrite} key=${target} bucketId=${target} scope=${scope} />`}
+        : html`<${Overwrite} key=${target} bucketId=${target} scope=${scope} isOn=${replaces} setOn=${setReplaces} />`}
       <${Password} /></div>`}<//><//>`;
 }
 
-function Overwrite({ bucketId, scope }) {
-  const [isOn, setOn] = useState(false);
+function Overwrite({ bucketId, scope, isOn, setOn }) {
   const result = useQuery((signal) => isOn && (scope.key ? { files: 1 } : measure(bucketId, scope.prefix ?? "", signal)), [isOn]);
-  return html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" onChange=${({ target }) => setOn(target.checked)} />
+  return html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" checked=${isOn} onChange=${({ target }) => setOn(target.checked)} />
     <${QueryResult} result=${result}>${({ files }) => files > 0 && html`<${Notice} kind="warn">${t("retrieve.replaces", { n: files })}<//>`}<//>`;
 }
