@@ -55,6 +55,8 @@ class Driver:
         self.find(f'//body[contains(., "{text}")]')
 
     def click(self, path: str) -> None:
+        """WebKit's driver does not itself wait until a page has loaded."""
+        until(lambda: self.evaluate("document.readyState") == "complete")
         self.call(f"{self.find(path)}/click", {})
 
     def press(self, name: str, within: str = "") -> None:
