@@ -55,8 +55,10 @@ class Driver:
         self.find(f'//body[contains(., "{text}")]')
 
     def click(self, path: str) -> None:
-        """WebKit's driver does not itself wait until a page has loaded."""
-        until(lambda: self.evaluate("document.readyState") == "complete")
+        """WebKit's driver does not reliably scroll to an element below the window."""
+        element = self.call("/element", {"using": "xpath", "value": path})
+        scroll = "arguments[0].scrollIntoView({ block: 'center', behavior: 'instant' })"
+        self.call("/execute/sync", {"script": scroll, "args": [element]})
         self.call(f"{self.find(path)}/click", {})
 
     def press(self, name: str, within: str = "") -> None:
