@@ -90,6 +90,8 @@ export function responseError(status, text) {
 /** Call an Admin API operation that reads. */
 export const read = (operation, query, options) => request(`/v2/${operation}`, { query, ...options });
 
+export const hasBin = async (id) => (await read("GetBucketInfo", { id })).versioning === "Enabled";
+
 /** Call an Admin API operation that writes. `query` holds its documented query parameters. */
 export const change = (operation, body, query, password) =>
   request(`/v2/${operation}`, { method: "POST", body, query, password });

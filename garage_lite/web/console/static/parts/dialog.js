@@ -14,8 +14,8 @@ export function Dialog({ title, close, wide, children }) {
     return () => before?.isConnected && before.focus();
   }, []);
   return html`
-    <dialog ref=${element} class=${wide ? "wide" : ""} aria-labelledby="dialog-title" onClose=${close}>
-      <div class="stack"><h2 id="dialog-title">${title}</h2>${children}</div>
+    <dialog ref=${element} class=${wide ? "wide" : ""} aria-label=${title} onClose=${close}>
+      <div class="stack"><h2>${title}</h2>${children}</div>
     </dialog>`;
 }
 

@@ -1,6 +1,6 @@
 // Queues each upload that is not stored yet, under a free name or one that the user chose to replace.
-import { errorText, fetchOk } from "../../../api.js";
-import { Dialog } from "../../../parts/dialog.js";
+import { errorText, fetchOk, hasBin, request } from "../../../api.js";
+import { Dialog, DialogButton, Password } from "../../../parts/dialog.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { end, enqueue, findTargets, isFolder, notify, queue, read } from "../../../uploads.js";
 import { html } from "../../../view.js";
@@ -128,7 +128,8 @@ async function place(bucket, added) {
 }
 
 /** Resolve to "replace", "both", "skip" or "cancel". */
-function ask(taken, earlier) {
+async function ask(taken, earlier) {
+  const isReversible = await hasBin(taken[0].bucket).catch(console.warn);
   const describe = (text, { size, modified, lastModified = modified }) =>
     size >= 0 &&
     html`<p class="soft small-text">${t(text, { size: bytes(size), when: dateTime(lastModified) })}</p>`;
@@ -140,12 +141,16 @@ function ask(taken, earlier) {
   return new Promise((answer) => {
     const button = (choice, text, style = "") => html`<button class="button ${style}"
       autofocus=${choice === "both"} onClick=${() => answer(choice)}>${t(text)}</button>`;
+    const submit = ({ password }) =>
+      request("/api/session", { password }).then(() => answer("replace"));
+    const forGood = html`<${DialogButton} label=${t("files.replace_them")} kind="danger" danger submit=${submit}>
+      <p>${t("files.replace_for_good", { n: taken.length })}</p><${Password} /><//>`;
     queue.question = html`<${Dialog} key=${taken[0].token} title=${t("files.taken", { n: taken.length })}
       close=${() => answer("cancel")}>
       <ul class="names">${taken.slice(0, SHOWN).map(row)}</ul>
       ${taken.length > SHOWN && html`<p class="soft">${t("uploads.more", { n: taken.length - SHOWN })}</p>`}
       <div class="row">${button("skip", "files.skip_them")}
-        ${button("replace", "files.replace_them", "danger")}</div>
+        ${isReversible ? button("replace", "files.replace_them", "danger") : forGood}</div>
       <div class="actions">${button("cancel", "cancel")}
         ${button("both", "files.keep_both", "primary")}</div><//>`;
     notify();

@@ -1,7 +1,8 @@
 // The dialog that renames, moves or copies files and folders. The node checks the request and does
 // the work. If its preview has something to say, the dialog shows that and asks once more.
+import { hasBin } from "../../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../../folder-jobs.js";
-import { Dialog, Field, Form } from "../../../parts/dialog.js";
+import { Dialog, Field, Form, Password } from "../../../parts/dialog.js";
 import { doneText, FolderJob, Problems } from "../../../parts/folder-job.js";
 import { toast } from "../../../parts/toasts.js";
 import { sanitizeName, t } from "../../../texts.js";
@@ -36,6 +37,14 @@ async function destination(typed, place, oldName) {
   return { ...fields, name };
 }
 
+/** Say how many files the request would replace for good, if any. */
+async function lossText(source, fields) {
+  if (!fields.replace || (await hasBin(fields.bucket))) return null;
+  const { reasons, complete } = await previewJob(source, { ...fields, replace: false });
+  const text = complete ? "files.replace_for_good" : "files.replace_at_least";
+  return (reasons.exists || !complete) && t(text, { n: reasons.exists ?? 0 });
+}
+
 /** `mode` is "rename", "move" or "copy". See dialogs.js for `keys` and `everything`. */
 export function MoveDialog({ bucket, at, keys, everything, mode, close, changed }) {
   const [place, setPlace] = useState({
@@ -57,7 +66,7 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
   const isFile = single && !isFolder(single);
   const oldName = single && baseName(single).replace(/\/$/, "");
 
-  const { found, isConflict } = shown ?? {};
+  const { found, isConflict, loss } = shown ?? {};
 
   const submit = async (typed) => {
     const keepBoth = isConflict || shown?.keepBoth;
@@ -67,9 +76,11 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     const asked = JSON.stringify(fields);
     const now = shown?.asked === asked ? found : await previewJob(bucket.id, fields);
     const offersBoth = "exists" in now.reasons && !keepBoth && !everything?.search;
-    if (now !== found && needsConsent(now))
-      setShown({ asked, found: now, keepBoth, isConflict: offersBoth });
-    else await start(bucket.id, { ...fields, ...consentTo(now, typed.access) });
+    const lost = now !== found && (await lossText(bucket.id, fields));
+    const consent = { ...consentTo(now, typed.access), password: typed.password };
+    if (now !== found && (needsConsent(now) || lost))
+      setShown({ asked, found: now, keepBoth, isConflict: offersBoth, loss: lost });
+    else await start(bucket.id, { ...fields, ...consent });
   };
 
   const title = single
@@ -81,8 +92,8 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
   const action = found?.failed && !isBlocked(found) ? `folders.${kind}_others` : `browser.${mode}`;
   return html`<${Dialog} title=${title} close=${close}>
     <${Form} ref=${form} submit=${submit} close=${close} action=${t(isConflict ? "files.keep_both" : action)}
-      disabled=${found && !isConflict && isBlocked(found)}
-      onInput=${({ target }) => target.name === "access" || setShown(null)}>
+      disabled=${found && !isConflict && isBlocked(found)} danger=${loss}
+      onInput=${({ target }) => ["access", "password"].includes(target.name) || setShown(null)}>
       ${
         mode !== "rename" &&
         html`<${FolderPicker} bucket=${bucket} place=${place} setPlace=${setPlace} />
@@ -95,6 +106,7 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
       }
       ${everything?.search && html`<p class="hint">${t("folders.keep_paths")}</p>`}
       ${leavesVersions && !found && html`<p class="hint">${t("folders.versions_behind")}</p>`}
+      ${loss && html`<p>${loss}</p><${Password} />`}
       ${isConflict && html`<${Conflicts} found=${found} skip=${() => setShown({ ...shown, isConflict: false })} />`}
       ${found && !isConflict && html`<${MovePreview} found=${found} verb=${kind} />`}<//><//>`;
 }

@@ -103,7 +103,7 @@ function RestoreDialog({ destination, at, bucket, scope, close, started }) {
   const submit = async ({ name, overwrite, password }) => {
     let bucketId = target;
     if (target === NEW) {
-      bucketId = (await change("CreateBucket", { globalAlias: bucketName(name) })).id;
+      bucketId = (await change("CreateBucket", { globalAlias: bucketName(name), withBin: true })).id;
       await result.reload();
       setPicked(bucketId); // If the restore is refused, the next attempt uses this bucket.
     }
