@@ -7,6 +7,7 @@ records what this needs in its `history`:
     sequence   the number of the newest metadata record, or 0 for a cluster
     restored   the node's last restore, as [time of the restored backup, random id], or null.
                The ids of the buckets that the restored backup had left out may follow, in hex.
+    accepted   the time up to which lost rows had been accepted, or null
     losses     the unaccepted losses, as [kind, time, details], which a restore records again
 """
 
@@ -50,13 +51,15 @@ class Saved(NamedTuple):
     restored: list[Any] | None
     left_out: Sequence[str] = ()
     """The hex ids of the buckets that it lacks."""
+    accepted: int | None = None
 
     @classmethod
     def of(cls, generation: Generation) -> Saved:
         summary, history = generation.summary, generation.history
         run = 0 if generation.members else summary.run  # It may be another member's number.
         sequence, restored = history.get("sequence", 0), history.get("restored")
-        return cls(summary.made_ms, run, sequence, restored, history.get("left_out", ()))
+        left_out, accepted = history.get("left_out", ()), history.get("accepted")
+        return cls(summary.made_ms, run, sequence, restored, left_out, accepted)
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +84,8 @@ class NodeHistory:
 
     def is_behind(self, address: str, saved: Saved) -> bool:
         """Return whether the backup has changes that this node has lost without acceptance."""
-        if saved.made_ms <= (self._json(ACCEPTED_STATE) or 0):
+        # A backup that has this acceptance is later than it, whatever a clock said then.
+        if saved.made_ms <= (self._json(ACCEPTED_STATE) or 0) != saved.accepted:
             return False
         schedule = BackupRecord.load(self._get).find(address)
         restored = self._json(RESTORED_STATE)
@@ -110,6 +114,7 @@ class NodeHistory:
         history = {
             "sequence": sequence,
             "restored": self._json(RESTORED_STATE),
+            "accepted": self._json(ACCEPTED_STATE),
             "losses": [[loss.kind.value, loss.at_ms, list(loss.details)] for loss in losses],
         }
         causes = "; ".join(": ".join([_words(loss), *loss.details[:1]]) for loss in losses)

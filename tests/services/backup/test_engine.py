@@ -6,7 +6,7 @@ import errno
 import pytest
 
 from garage_lite.core.errors import DataDirError, InvalidArgument
-from garage_lite.core.health.losses import LossKind
+from garage_lite.core.health.losses import ACCEPTED_STATE, LossKind
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.model.guests import GUEST_TAG
 from garage_lite.core.store.k2v.service import Insert
@@ -16,7 +16,7 @@ from garage_lite.core.workers.block import snapshot_hold
 from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.services.backup.create import staging
 from garage_lite.services.backup.create.run import create
-from garage_lite.services.backup.history import UNREADABLE_ADVICE
+from garage_lite.services.backup.history import UNREADABLE_ADVICE, NodeHistory, Saved
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import describe
 from garage_lite.services.backup.repository import pack
@@ -145,6 +145,20 @@ async def test_a_node_that_went_back_in_time_reports_a_loss():
         await node.node.workers.losses.accept(set(LossKind))
         await node.back_up()
     assert await restored(twin) == {**OBJECTS, "x": b"2222"}
+
+
+@simulated
+async def test_a_loss_that_was_accepted_in_the_future_covers_no_later_backup():
+    host, future = await backed_up(), b"4000000000000"
+    async with host.running() as node:
+        await node.node.state.set(ACCEPTED_STATE, future)
+        saved = Saved.of((await node.back_up()).generation)
+    rolled_back = NodeHistory({ACCEPTED_STATE: future}.get, lambda: 1, tuple)
+    assert rolled_back.is_behind("/usb", saved)
+    twin = host.new_machine()
+    await twin.restore()
+    async with twin.running() as node:
+        assert not node.node.state.get(ACCEPTED_STATE)
 
 
 @simulated

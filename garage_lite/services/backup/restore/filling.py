@@ -53,6 +53,7 @@ from garage_lite.core.health.backups import (
     GoodBackup,
     Progress,
 )
+from garage_lite.core.health.losses import ACCEPTED_STATE
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.roles import Parameters
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
@@ -165,7 +166,7 @@ class Filling:
             if generation.format1 is None:
                 await self._write_rows(store, replica)
             await self._mark_keys_saved(store)
-            await state.set_together(STATE_AFTER_RESTORE)
+            await state.set_together({**STATE_AFTER_RESTORE, ACCEPTED_STATE: None})
             if generation.members or any(table_of(e.first) == Table.NODE for e in self._found.lost):
                 await self._commit(store, {LAYOUT_ROW: None})
                 await self._start_cluster(replica, state)
