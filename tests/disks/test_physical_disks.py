@@ -7,9 +7,10 @@ import pytest
 from garage_lite.core.disk.fs.mounts import MEMORY, mount_point, shares_disk, storage_of
 from garage_lite.core.disk.monitor import Disk, Measurement
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule
-from garage_lite.core.health.disks import DiskEvent, DiskRole
+from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.core.health.file_systems import Risk
 from garage_lite.server.volumes import file_system_warnings
+from garage_lite.web.admin.handlers.disks import _files_on_card
 from garage_lite.web.admin.handlers.health_reports import _backups_beside_files
 from tests.disks.machine import HandClock, SystemFiles
 
@@ -143,3 +144,22 @@ def test_only_a_usb_hard_disk_without_flushes_is_named(tmp_path, change):
         files.write(f"/sys/block/sda/{name}", f"{text}\n")
     warning = (("/data",), "ext4 (USB Elements 25A3, /dev/sda)", Risk.NO_FLUSH)
     assert file_system_warnings(files, ["/data"]) == [warning] * (change == {})
+
+
+@pytest.mark.parametrize(
+    ("sectors", "is_mounted", "is_reported"),
+    [(9000, False, True), (9000, True, False), (0, False, False)],
+)
+def test_files_on_the_card_beside_an_unused_disk(tmp_path, sectors, is_mounted, is_reported):
+    files = SystemFiles(tmp_path)
+    for name, number, size in (("mmcblk0", "179:0", 100), ("sda", "8:0", sectors)):
+        files.add_device(name, number=number)
+        files.write(f"/sys/block/{name}/size", f"{size}\n")
+    files.mount("/data", "179:0", "ext4", "/dev/mmcblk0")
+    if is_mounted:
+        files.mount("/usb", "8:0", "ext4", "/dev/sda")
+    space = SimpleNamespace(device=files.device("/data"))
+    disk = SimpleNamespace(role=DiskRole.DATA, state=DiskState.FULL, path="/data", space=space)
+    disks = type("Disks", (list,), {"files": files})([disk])
+    flashed_box = SimpleNamespace(disks=disks, services=SimpleNamespace(find=bool))
+    assert len(list(_files_on_card(flashed_box, False))) == is_reported

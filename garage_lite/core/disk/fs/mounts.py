@@ -245,6 +245,18 @@ def is_removable(files: Files, device: str) -> bool:
     return bool(device) and _text(files, f"/sys/block/{device}/removable", 2).startswith("1")
 
 
+def is_card_beside_unused_disk(files: Files, path: str, number: int | None) -> bool:
+    """Return whether a path is on a memory card, while a larger disk has nothing mounted."""
+
+    def size(drive: str) -> int:
+        return int(_text(files, f"/sys/block/{drive}/size", _SMALL_READ) or 0)
+
+    cards = [size(each) for each in storage_of(files, path, number) if each.startswith("mmcblk")]
+    used = (storage_of(files, each.path) for each in mounts(files))
+    unused = set(_entries(files, "/sys/block")).difference(*used) if cards else ()
+    return any(each.startswith(("sd", "nvme")) and size(each) > max(cards) for each in unused)
+
+
 def lacks_flushes(files: Files, drive: str) -> bool:
     """Return whether a drive is a USB hard disk to which Linux sends no flushes. No disk is asked.
 

@@ -5,13 +5,23 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from garage_lite.core.disk.fs.mounts import is_card_beside_unused_disk
 from garage_lite.core.disk.monitor import Disk
-from garage_lite.core.health.disks import Cause, DiskEvent, DiskRole, DiskStatus, with_stopped_store
+from garage_lite.core.health.disks import (
+    TAKES_WRITES,
+    Cause,
+    DiskEvent,
+    DiskRole,
+    DiskState,
+    DiskStatus,
+    with_stopped_store,
+)
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import code_of, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -24,6 +34,16 @@ if TYPE_CHECKING:
         LocalListDisksResponseDisksInner,
         LocalListDisksResponseDisksInnerSmartInner,
     )
+
+
+@finds(ConditionKind("files_on_card", "move_from_card"))
+def _files_on_card(context: AdminContext, is_reported: bool) -> Details:
+    """A flashed box that was added from another one may never have its own console opened."""
+    disks, in_use = context.disks, {*TAKES_WRITES, DiskState.FULL}
+    if context.services.find(SYSTEM_UPDATES) and all(d.role is not DiskRole.BACKUP for d in disks):
+        used = (d for d in disks if d.role is DiskRole.DATA and d.state in in_use)
+        if any(is_card_beside_unused_disk(disks.files, d.path, d.space.device) for d in used):
+            yield {}
 
 
 @reads(ops.ListDisks, refresh=False)
