@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from tests.e2e.browser import WIDE, check_accessible, check_fits, picture
+from tests.e2e.browser import WIDE, check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
 
 SIZES = {"upright": {"width": 390, "height": 844}, "sideways": {"width": 844, "height": 390}}
@@ -85,3 +85,22 @@ def test_the_report_of_a_stopped_move_continues_it(page, node):
     expect(button).to_have_count(0)
     page.reload()
     expect(page.get_by_role("row").filter(has_text="Papers")).to_be_visible()
+
+
+def test_a_copy_that_replaces_a_file_without_a_bin_needs_the_password(page, node):
+    client, dialog = Client(node), page.get_by_role("dialog")
+    at = client.bucket("no-bin")
+    for key in ("a.txt", "b.txt"):
+        client.call("PUT", f"{at}/content", key.encode(), key=key)
+    page.goto(f"{node.url}/#/buckets/{at.rpartition('/')[2]}/files")
+    page.get_by_label("Select a.txt").check()
+    page.get_by_role("button", name="Copy").click()
+    dialog.get_by_label("Name", exact=True).fill("b.txt")
+    dialog.locator("[name=replace]").check()
+    dialog.get_by_role("button", name="Copy").click()
+    expect(dialog).to_contain_text("Files to replace: 1. There is no bin")
+    look(page, "jobs-replace")
+    assert client.call("GET", f"{at}/content", key="b.txt").body == b"b.txt"
+    confirm(dialog, "Copy")
+    expect(dialog).to_have_count(0)
+    assert client.call("GET", f"{at}/content", key="b.txt").body == b"a.txt"

@@ -13,7 +13,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.browser import check_accessible, check_fits, picture
+from tests.e2e.browser import check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
 from tests.seeds import SEED_OFFSET
 from tests.waiting import until
@@ -66,6 +66,12 @@ class Folder:
 
     def store(self, key, content=b"old"):
         assert self.client.call("PUT", f"{self.at}/content", content, key=key).status == 200
+
+    def answer(self, choice):
+        """The bucket has no bin, so replacing needs the password."""
+        self.press(choice)
+        if choice == "Replace":
+            confirm(self.page.locator("dialog dialog"), choice)
 
     def choose(self, *paths):
         self.page.get_by_test_id("files").set_input_files(paths)
@@ -139,7 +145,7 @@ def test_the_report_equals_what_is_stored(f, seed):
     f.choose(*paths[30:])
     for _ in range(2):
         dialog = f.page.get_by_role("dialog").element_handle()
-        f.press(choice)
+        f.answer(choice)
         dialog.wait_for_element_state("hidden")
     f.wait(lambda: len(held) == 3)
     harmed = rng.sample(paths, 15)
@@ -213,7 +219,7 @@ def test_a_file_that_is_reported_as_stored_is_not_replaced_by_its_namesake(f):
     f.store("image.jpg", b"1")
     f.store("other")
     f.choose(f.make("a/image.jpg", b"2"), f.make("b/image.jpg", b"1"), f.make("other"))
-    f.press("Replace")
+    f.answer("Replace")
     assert f.report() == (2, 0, [])
     assert f.stored() == {"image.jpg": b"1", "image (2).jpg": b"2", "other": b"new"}
 
@@ -249,7 +255,7 @@ def test_a_file_from_another_tab_is_replaced_only_by_choice(f, size, other):
     assert (uploaded, name) == (0, CAFE) and "in the meantime" in reason
     assert f.stored() == {other: b"old"}
     f.press("Try again")
-    f.press("Replace")
+    f.answer("Replace")
     expect(f.list.get_by_role("status")).to_have_text("1 file uploaded")
     assert f.stored() == {other: bytes(size)}
 

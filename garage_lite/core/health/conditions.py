@@ -620,7 +620,7 @@ def _space_remedy(condition: HealthCondition, situation: Situation) -> Iterator[
         yield SEE_SPACE
     else:
         yield SEE_SPACE
-        yield RemedyAction("add_node", page="nodes")
+        yield RemedyAction("add_node", page="settings/disks")
     if condition.detail.get("keepsBlocks"):
         yield RemedyAction("accept_for_space")
 

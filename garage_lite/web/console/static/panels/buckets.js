@@ -27,7 +27,7 @@ const mayTransfer = () => user.administrator && !isReadOnly();
 
 export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && mayTransfer()) return html`<${TransferPage} />`;
-  if (parts[0] === "space") return html`<${Space} />`;
+  if (parts[0] === "space") return html`<${Space} query=${query} />`;
   if (parts[0] === "links") return html`<${Title}>${t("shell.buckets")}<//><${ShareLinks} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`

@@ -58,7 +58,8 @@ export const FileSystemWarnings = ({ warnings }) => warnings.map(({ node, name, 
 
 function Problem({ problem, reload }) {
   const [remedy, setRemedy] = useState(null);
-  const { detail, actions: [recommended, ...others] } = problem;
+  const { detail, actions } = problem;
+  const [recommended, ...others] = actions.filter(({ page }) => page !== "buckets/space");
   // A reason can be several lines long, so it gets its own paragraph.
   const title = textOf(problem, "text", { ...detail, reason: "" }).replace(/ \(\)|\s*:\s*$/, "");
   const hasReason = detail.reason && textOf(problem, "text").includes("{reason}");
@@ -68,13 +69,13 @@ function Problem({ problem, reload }) {
       ${hasReason && html`<p class="small-text">${serverText(detail.reason)}</p>`}
       <p>${textOf(problem, "safe")} ${t("trouble.since", { when: dateTime(problem.since) })}</p>
       ${detail.objects?.length > 0 && html`<${LostFiles} names=${detail.objects} total=${detail.objectCount} />`}
-      ${problem.actions.some(({ page }) => page === "buckets/space") && html`<${SpaceSummary} detail=${detail} />`}
+      ${actions.some(({ page }) => page === "buckets/space") && html`<${SpaceSummary} detail=${detail} />`}
       ${recommended && html`<ul class="names">${item(recommended)}</ul>`}
       ${others.length > 0 && html`<details><summary>${t("trouble.what")}</summary><ul class="names">${others.map(item)}</ul></details>`}
       ${remedy && html`<${RemedyDialog} problem=${problem} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
-const LINKS = { "nodes/missing": "do.see_files", "settings/disks": "do.see_disks", "buckets/space": "space.title" };
+const LINKS = { "nodes/missing": "do.see_files", "settings/disks": "do.see_disks" };
 
 function Remedy({ action, choose }) {
   const route = action.page?.split("/");

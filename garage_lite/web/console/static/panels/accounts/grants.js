@@ -51,6 +51,7 @@ function NewGrant({ name, close, reload }) {
     <${FolderPicker} buckets=${result.data} place=${place} setPlace=${setPlace} labels=${LABELS} />
     <${Field} label=${t("browser.subfolder")} name="folder" autocapitalize="none" autocomplete="off"
       onInput=${(event) => setTyped(event.target.value)} />
+    ${!chosen && !typed.trim() && html`<label class="check"><input type="checkbox" required />${t("people.all_files")}</label>`}
     <${LevelFields} bucket=${info.data} isWholeBucket=${!place.folder && !typed.trim()} />`;
   return html`<${FormDialog} title=${t("people.allow")} action=${t("save")} close=${close} submit=${submit}>
     <${QueryResult} result=${result}>${() => (place ? fields() : html`<p>${t("buckets.none")}</p>`)}<//><//>`;

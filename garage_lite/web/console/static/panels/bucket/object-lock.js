@@ -60,7 +60,7 @@ export function ObjectLock({ bucket, reload }) {
 
 function LockDialog({ lock, vault, close, submit }) {
   const before = lock?.defaultRetention;
-  const [mode, setMode] = useState(before?.mode ?? (lock ? "NONE" : "GOVERNANCE"));
+  const [mode, setMode] = useState(before?.mode ?? (lock && "NONE"));
   const [unit, setUnit] = useState(before?.years ? "years" : "days");
   return html`
     <${FormDialog} title=${t(lock ? "lock.change" : "lock.enable")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>

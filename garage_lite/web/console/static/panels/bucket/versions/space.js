@@ -12,7 +12,7 @@ import { Empty } from "./empty.js";
 import { sumOf, usageText, withUsage } from "./usage.js";
 
 /** Return the buckets, the largest first. `detail` limits them to those under a full quota. */
-async function fetchSpace(signal, { account, bucketId } = {}) {
+async function fetchSpace(signal, { account, bucketId }) {
   const all = (await readAll("ListBucketsInfo", signal))
     .filter((each) => "bytes" in each && seesVersions(each, ""))
     .filter((each) =>
@@ -30,14 +30,18 @@ function Row({ buckets, reload, children }) {
     <${Empty} label=${t("space.free")} buckets=${buckets.filter((each) => each.oldBytes)} reload=${reload} /></div>`;
 }
 
-/** The total for a problem with this `detail`. */
-export function SpaceSummary({ detail }) {
+/** The total for a problem with this `detail`. A dialog here would close when the problem ends. */
+export function SpaceSummary({ detail: { account, bucketId } }) {
+  const detail = { account, bucketId };
   const result = useQuery((signal) => fetchSpace(signal, detail), []);
-  return html`<${QueryResult} result=${result}>${(all) => html`<${Row} buckets=${all} reload=${result.reload} />`}<//>`;
+  return html`<${QueryResult} result=${result}>${(
+    all,
+  ) => html`<div class="spread">${usageText(sumOf(all))}
+    <a class="button" href=${to("buckets", "space", detail)}>${t("space.free")}</a></div>`}<//>`;
 }
 
-export function Space() {
-  const result = useQuery(fetchSpace, []);
+export function Space({ query }) {
+  const result = useQuery((signal) => fetchSpace(signal, Object.fromEntries(query)), [query]);
   const row = (
     bucket,
   ) => html`<li key=${bucket.id}><${Row} buckets=${[bucket]} reload=${result.reload}>
