@@ -1,6 +1,6 @@
 // The keys panel: access keys for S3, and admin tokens for the Admin API.
 import { change, read, request, useQuery } from "../api.js";
-import { Field, FormDialog } from "../parts/dialog.js";
+import { DialogButton, Field, FormDialog } from "../parts/dialog.js";
 import { NewKey } from "../parts/key.js";
 import { Choice, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
@@ -22,9 +22,7 @@ export const Panel = ({ parts: [id], query }) =>
 
 function Keys() {
   const result = useQuery(async (signal) => sortedBy(await readAll("ListKeysInfo", signal), ({ name }) => name), []);
-  const [creating, setCreating] = useState(false);
   const [made, setMade] = useState(null);
-  const [importing, setImporting] = useState(false);
   const [weak, setWeak] = useState(null);
   const submit = async ({ name, days, bucketId, access, permanentDelete }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
@@ -46,24 +44,22 @@ function Keys() {
   const importKey = async ({ name, id, secret }) => {
     const key = await change("ImportKey", { name, accessKeyId: id.trim(), secretAccessKey: secret.trim() });
     setWeak(key.warning ? key.accessKeyId : null);
-    await result.reload();
   };
   return html`
     <header class="spread"><${Title}>${t("shell.keys")}<//><a class="button primary" href="#/keys?connect=1">${t("devices.connect")}</a></header>
     <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2><div class="row">
-      ${user.administrator && html`<button class="button" onClick=${() => setImporting(true)}>${t("key_import.title")}</button>`}<button class="button" onClick=${() => setCreating(true)}>${t("keys.create")}</button></div></div>
+      ${user.administrator && html`<${DialogButton} label=${t("key_import.title")} action=${t("key_import.action")} submit=${importKey} reload=${result.reload}>
+        <p class="hint">${t("key_import.hint")}</p>
+        <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
+        <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
+        <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
+      <${DialogButton} label=${t("keys.create")} action=${t("create")} submit=${submit}>
+        <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
+        <${BucketChoice} /><${Expires} /><//></div></div>
       ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
       <p class="soft">${t("devices.what")}</p>
       <${QueryResult} result=${result}>${(keys) => keys.length > 0 &&
         html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`}<//></section>
-    ${creating && html`<${FormDialog} title=${t("keys.create")} action=${t("create")} close=${() => setCreating(false)} submit=${submit}>
-      <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
-      <${BucketChoice} /><${Expires} /><//>`}
-    ${importing && html`<${FormDialog} title=${t("key_import.title")} action=${t("key_import.action")} close=${() => setImporting(false)} submit=${importKey}>
-      <p class="hint">${t("key_import.hint")}</p>
-      <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
-      <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
-      <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
     ${made && html`<${NewKey} made=${made.key} bucket=${made.bucket} close=${() => setMade(null)} />`}`;
 }
 

@@ -59,12 +59,9 @@ export function Nodes() {
     }}<//>`;
 }
 
-function RemoveNodeDialog({ node, close, reload }) {
-  const submit = async () => {
-    await change("RemoveClusterNode", { id: node.id });
-    await reload();
-  };
-  return html`<${FormDialog} title=${t("nodes.leave_sure", { name: nodeName(node) })} action=${t("remove")} danger close=${close} submit=${submit}>
+function RemoveNodeDialog({ node, ...form }) {
+  const submit = () => change("RemoveClusterNode", { id: node.id });
+  return html`<${FormDialog} title=${t("nodes.leave_sure", { name: nodeName(node) })} action=${t("remove")} danger submit=${submit} ...${form}>
     <p>${t("nodes.leave_hint")}</p><//>`;
 }
 

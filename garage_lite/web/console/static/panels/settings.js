@@ -1,6 +1,6 @@
 // The settings panel: its pages, and the cards that are too small for a module of their own.
 import { read, request, useQuery } from "../api.js";
-import { Field, FormDialog } from "../parts/dialog.js";
+import { DialogButton, Field } from "../parts/dialog.js";
 import { PageLinks, pageOf } from "../parts/page-links.js";
 import { QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
@@ -81,16 +81,14 @@ function Appearance() {
 }
 
 function Password() {
-  const [open, setOpen] = useState(false);
   const submit = async ({ current, password }) => {
     await request("/api/password", { body: { old: current, new: password } });
     toast(t("settings.password_changed"));
   };
   return html`<section class="card spread"><div class="grow"><h2>${t("settings.password")}</h2><p class="hint">${t("settings.password_hint")}</p></div>
-    <button class="button" onClick=${() => setOpen(true)}>${t("settings.password_change")}</button>
-    ${open && html`<${FormDialog} title=${t("settings.password_change")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+    <${DialogButton} label=${t("settings.password_change")} action=${t("save")} submit=${submit}>
       <${Field} label=${t("settings.password_old")} name="current" type="password" required autofocus autocomplete="current-password" />
-      <${Field} label=${t("settings.password_new")} hint=${t("settings.password_rule")} name="password" type="password" required minlength="10" autocomplete="new-password" /><//>`}</section>`;
+      <${Field} label=${t("settings.password_new")} hint=${t("settings.password_rule")} name="password" type="password" required minlength="10" autocomplete="new-password" /><//></section>`;
 }
 
 function About() {

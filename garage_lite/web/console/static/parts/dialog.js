@@ -31,7 +31,8 @@ export function DialogButton({ label, kind = "", disabled, ...form }) {
     ${open && html`<${FormDialog} title=${label} action=${label} ...${form} close=${() => setOpen(false)} />`}`;
 }
 
-export function Form({ close, submit, done, action, danger, disabled, onInput, children }) {
+/** After `submit(fields)`, the form waits for `reload()`, so that `done()` reveals current data. */
+export function Form({ close, submit, reload, done, action = t("save"), kind = "", danger, disabled, onInput, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
   const sent = async (event) => {
@@ -40,6 +41,7 @@ export function Form({ close, submit, done, action, danger, disabled, onInput, c
     setError(null);
     try {
       await submit(Object.fromEntries(new FormData(event.target)));
+      await reload?.();
       done?.();
     } catch (failed) {
       setError(failed);
@@ -47,7 +49,7 @@ export function Form({ close, submit, done, action, danger, disabled, onInput, c
     setBusy(false);
   };
   return html`
-    <form class="stack" onSubmit=${sent} onInput=${onInput}>
+    <form class="stack ${kind}" onSubmit=${sent} onInput=${onInput}>
       ${children}
       ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
       <div class="actions">

@@ -1,9 +1,9 @@
 // Polls and shows a job that runs on the node: a backup, import, mirror, certificate order, restore
 // or purge. The caller supplies the texts.
 import { useQuery } from "../api.js";
-import { html, useEffect, useState } from "../view.js";
+import { html, useEffect } from "../view.js";
 import { AsyncButton } from "./async-button.js";
-import { FormDialog } from "./dialog.js";
+import { DialogButton } from "./dialog.js";
 import { Notice, ProgressBar } from "./status.js";
 
 export const POLL_SECONDS = 2;
@@ -29,7 +29,6 @@ export function useJobs(fetchJobs, inputs = [], isRunning = null) {
  * in a dialog, and without one `run` must not throw. `children` are the job's report.
  */
 export function Job({ status, progress, error, nextRun, actions, cancel, children }) {
-  const [asking, setAsking] = useState(false);
   return html`
     ${status && html`<p role="status">${status}</p>`}
     ${progress && html`<div class="stack tight"><${ProgressBar} value=${progress.share} label=${progress.label} />
@@ -39,8 +38,7 @@ export function Job({ status, progress, error, nextRun, actions, cancel, childre
     ${nextRun && html`<p class="soft small-text">${nextRun}</p>`}
     ${children}
     ${(actions || cancel) && html`<div class="row">${actions}${cancel && (cancel.question
-      ? html`<button class="button small" onClick=${() => setAsking(true)}>${cancel.label}</button>`
-      : html`<${AsyncButton} class="button small" run=${cancel.run}>${cancel.label}<//>`)}</div>`}
-    ${cancel && asking && html`<${FormDialog} title=${cancel.label} action=${cancel.label} danger close=${() => setAsking(false)} submit=${cancel.run}>
-      <p>${cancel.question}</p><//>`}`;
+      ? html`<${DialogButton} label=${cancel.label} kind="small" danger submit=${cancel.run}>
+        <p>${cancel.question}</p><//>`
+      : html`<${AsyncButton} class="button small" run=${cancel.run}>${cancel.label}<//>`)}</div>`}`;
 }

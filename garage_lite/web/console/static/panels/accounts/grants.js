@@ -1,7 +1,7 @@
 // The buckets and folders that a member was given, and the space for the member's own buckets.
 import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field, FormDialog } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { PagedList, readAll } from "../../parts/list.js";
 import { QueryResult } from "../../parts/status.js";
@@ -33,7 +33,7 @@ export function Grants({ account: { name, grants }, reload }) {
     ${adding && html`<${NewGrant} name=${name} close=${() => setAdding(false)} reload=${reload} />`}</section>`;
 }
 
-function NewGrant({ name, close, reload }) {
+function NewGrant({ name, ...form }) {
   const result = useQuery((signal) => readAll("ListBuckets", signal), []);
   const [chosen, setPlace] = useState(null);
   const [typed, setTyped] = useState("");
@@ -45,7 +45,6 @@ function NewGrant({ name, close, reload }) {
     if (!place) throw new Error(t("buckets.none"));
     const { folder } = await typedFolder(place.bucket, place.folder, typed);
     await allow(name, { bucketId: place.bucket, folder }, fields);
-    await reload();
   };
   const fields = () => html`
     <${FolderPicker} buckets=${result.data} place=${place} setPlace=${setPlace} labels=${LABELS} />
@@ -53,7 +52,7 @@ function NewGrant({ name, close, reload }) {
       onInput=${(event) => setTyped(event.target.value)} />
     ${!chosen && !typed.trim() && html`<label class="check"><input type="checkbox" required />${t("people.all_files")}</label>`}
     <${LevelFields} bucket=${info.data} isWholeBucket=${!place.folder && !typed.trim()} />`;
-  return html`<${FormDialog} title=${t("people.allow")} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${t("people.allow")} submit=${submit} ...${form}>
     <${QueryResult} result=${result}>${() => (place ? fields() : html`<p>${t("buckets.none")}</p>`)}<//><//>`;
 }
 
@@ -61,20 +60,15 @@ const quotaText = ({ quota, usedBytes }) =>
   t("people.used", { size: usedBytes === null ? "?" : bytes(usedBytes), limit: bytes(quota) });
 
 export function Quota({ account, update }) {
-  const [open, setOpen] = useState(false);
   const { createBucket, quota } = account;
   const submit = ({ creates, size }) =>
     update({ createBucket: Boolean(creates), ...(size ? { quota: fromGigabytes(size, quota) } : { noQuota: true }) });
   return html`<section class="card spread"><div class="grow"><h2>${t("people.own")}</h2>
       <p class="hint">${t(createBucket ? "people.creates" : "people.creates_not")} ${quota !== null && quotaText(account)}</p></div>
-    <button class="button" onClick=${() => setOpen(true)}>${t("people.set_quota")}</button>
-    ${
-      open &&
-      html`<${FormDialog} title=${t("people.own")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+    <${DialogButton} label=${t("people.set_quota")} title=${t("people.own")} action=${t("save")} submit=${submit}>
       <label class="check"><input type="checkbox" name="creates" defaultChecked=${createBucket} /><span>${t("people.creates")}</span></label>
       <${Field} label=${t("people.quota")} hint=${t("people.quota_hint")} name="size" type="number" min="0" max="1000000" step="any"
-        placeholder=${t("buckets.unlimited")} defaultValue=${quota === null ? "" : toGigabytes(quota)} /><//>`
-    }</section>`;
+        placeholder=${t("buckets.unlimited")} defaultValue=${quota === null ? "" : toGigabytes(quota)} /><//></section>`;
 }
 
 /** The accounts and keys that reach a bucket by a grant or an identity policy. */

@@ -25,7 +25,7 @@ export function IdentityPolicy({ holder: { policy, unusedActions }, hint, update
         <button class="button" onClick=${() => setOpen(true)}>${t("policy.edit")}</button></div></div></details>
     ${
       open &&
-      html`<${FormDialog} title=${t("people.policy")} action=${t("save")} wide close=${() => setOpen(false)} submit=${(fields) => update({ policy: fields.policy.trim() })}>
+      html`<${FormDialog} title=${t("people.policy")} wide close=${() => setOpen(false)} submit=${(fields) => update({ policy: fields.policy.trim() })}>
       <${Field} label=${t("policy.text")} hint=${t("people.policy_empty")} name="policy">${(
         attributes,
       ) => html`

@@ -1,10 +1,10 @@
 // Deletes an empty bucket after the user has confirmed by typing its name.
 import { change } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { DialogButton, Field, Password } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
 import { bytes, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 import { nameOf } from "./name.js";
 
 export const NameField = ({ bucket }) => html`<${Field} label=${t("remove.type", { name: nameOf(bucket) })}
@@ -22,7 +22,6 @@ function hint(bucket) {
 }
 
 export function DeleteBucket({ bucket }) {
-  const [confirming, setConfirming] = useState(false);
   const name = nameOf(bucket);
   const submit = async (typed) => {
     checkName(bucket, typed);
@@ -33,8 +32,7 @@ export function DeleteBucket({ bucket }) {
   return html`
     <section class="card stack"><div><h2>${t("remove.title")}</h2>
       <p class="hint">${hint(bucket)}</p></div>
-      <div class="actions"><button class="button danger" disabled=${bucket.objects > 0} onClick=${() => setConfirming(true)}>${t("remove.title")}</button></div>
-      ${confirming && html`<${FormDialog} title=${t("remove.sure", { name })} action=${t("delete")} danger close=${() => setConfirming(false)} submit=${submit}>
-        <${NameField} bucket=${bucket} /><${Password} autofocus=${false} /><//>`}
+      <div class="actions"><${DialogButton} label=${t("remove.title")} kind="danger" disabled=${bucket.objects > 0} title=${t("remove.sure", { name })} action=${t("delete")} danger submit=${submit}>
+        <${NameField} bucket=${bucket} /><${Password} autofocus=${false} /><//></div>
     </section>`;
 }

@@ -23,7 +23,6 @@ export function Notifications({ bucket }) {
     const events = Object.keys(EVENTS).filter((name) => fields[name]).map((name) => EVENTS[name]);
     if (!events.length) throw new Error(t("notify.choose"));
     await change("AddNotificationRule", { bucketId, events, target: fields.destination, prefix: fields.prefix, suffix: fields.suffix });
-    await result.reload();
   };
   const remove = (id) => reloadAfter(change("RemoveNotificationRule", { bucketId, id }), result.reload, t("saved"));
   return html`<section class="card stack"><div><h2>${t("notify.title")}</h2><p class="hint">${t("notify.hint")}</p></div>
@@ -34,7 +33,7 @@ export function Notifications({ bucket }) {
         <${AsyncButton} class="button small" run=${() => remove(rule.id)}>${t("remove")}<//></li>`)}</ul>`}
       <div class="actions">${targets.length ? html`<button class="button" onClick=${() => setAdding(true)}>${t("notify.add")}</button>`
         : html`<a class="button" href=${to("settings", "alerts")}>${t("notify.define")}</a>`}</div>
-      ${adding && html`<${FormDialog} title=${t("notify.add")} action=${t("save")} close=${() => setAdding(false)} submit=${add}>
+      ${adding && html`<${FormDialog} title=${t("notify.add")} close=${() => setAdding(false)} submit=${add} reload=${result.reload}>
         <${Field} label=${t("notify.target")} name="destination">${(attributes) => html`<select ...${attributes}>
           ${targets.map(({ name }) => html`<option key=${name} value=${name}>${name}</option>`)}</select>`}<//>
         <fieldset class="stack tight"><legend>${t("notify.events")}</legend>${Object.keys(EVENTS).map((name) => html`

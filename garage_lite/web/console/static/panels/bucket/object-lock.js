@@ -1,6 +1,6 @@
 // A bucket's Object Lock: enabling it, the default retention of new versions, and the maximum.
 import { change } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { DialogButton, Field, FormDialog, Password } from "../../parts/dialog.js";
 import { Options } from "../../parts/options.js";
 import { Notice } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
@@ -33,16 +33,12 @@ export function ModeChoice({ mode, setMode, modes = MODES }) {
 
 export function ObjectLock({ bucket, reload }) {
   const [editing, setEditing] = useState(false);
-  const [limiting, setLimiting] = useState(false);
   const lock = bucket.objectLock;
-  const limit = async ({ days }) => {
-    await change("SetBucketMaxRetention", { bucketId: bucket.id, ...(days ? { days: Number(days) } : { remove: true }) });
-    await reload();
-  };
+  const limit = ({ days }) =>
+    change("SetBucketMaxRetention", { bucketId: bucket.id, ...(days ? { days: Number(days) } : { remove: true }) });
   const submit = async ({ mode, count, unit, password }) => {
     const wanted = mode === "NONE" ? { removeDefaultRetention: true } : { defaultRetention: { mode, [unit]: Number(count) } };
     await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted }, undefined, password);
-    await reload();
   };
   return html`
     <section class="card stack"><div><h2>${t("lock.title")}</h2><p class="hint">${t("lock.hint")}</p></div>
@@ -50,20 +46,19 @@ export function ObjectLock({ bucket, reload }) {
       ${bucket.formerVaultPeriods?.map(({ days, until }) => html`<p key=${until}>${t("lock.former", { n: days, date: dateTime(until) })}</p>`)}
       <p>${describeMaximum(bucket)}</p>
       <div class="actions"><button class="button" onClick=${() => setEditing(true)}>${t(lock ? "lock.change" : "lock.enable")}</button>
-        <button class="button" onClick=${() => setLimiting(true)}>${t("lock.max")}</button></div>
-      ${limiting && html`<${FormDialog} title=${t("lock.max")} action=${t("save")} close=${() => setLimiting(false)} submit=${limit}>
-        <${Field} label=${t("lock.max_label")} hint=${t("lock.max_hint")} name="days" type="number" min="1" step="1" autofocus
-          defaultValue=${bucket.maxRetentionDays} /><//>`}
-      ${editing && html`<${LockDialog} lock=${lock} vault=${bucket.vault} close=${() => setEditing(false)} submit=${submit} />`}
+        <${DialogButton} label=${t("lock.max")} action=${t("save")} submit=${limit} reload=${reload}>
+          <${Field} label=${t("lock.max_label")} hint=${t("lock.max_hint")} name="days" type="number" min="1" step="1" autofocus
+            defaultValue=${bucket.maxRetentionDays} /><//></div>
+      ${editing && html`<${LockDialog} lock=${lock} vault=${bucket.vault} close=${() => setEditing(false)} submit=${submit} reload=${reload} />`}
     </section>`;
 }
 
-function LockDialog({ lock, vault, close, submit }) {
+function LockDialog({ lock, vault, ...form }) {
   const before = lock?.defaultRetention;
   const [mode, setMode] = useState(before?.mode ?? (lock && "NONE"));
   const [unit, setUnit] = useState(before?.years ? "years" : "days");
   return html`
-    <${FormDialog} title=${t(lock ? "lock.change" : "lock.enable")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
+    <${FormDialog} title=${t(lock ? "lock.change" : "lock.enable")} danger=${mode === "COMPLIANCE"} ...${form}>
       <p>${t(vault ? "lock.vault_change_hint" : lock ? "lock.change_hint" : "lock.enable_hint")}</p>
       <${ModeChoice} mode=${mode} setMode=${setMode} modes=${[...MODES, "NONE"]} />
       ${mode !== "NONE" && html`<div class="grid">

@@ -27,7 +27,7 @@ export function Policy({ bucket, reload }) {
         ? html`<pre tabindex="0" role="region" aria-label=${t("policy.title")}>${text}</pre>` : html`<p>${t("policy.none")}</p>`}<//>
       <div class="spread"><a href="/manual/access" target="_blank">${t("policy.manual")}</a>
         <button class="button" onClick=${edit}>${t("policy.edit")}</button></div>
-      ${original !== null && html`<${FormDialog} title=${t("policy.edit")} action=${t("save")} wide close=${() => setOriginal(null)} submit=${submit}>
+      ${original !== null && html`<${FormDialog} title=${t("policy.edit")} wide close=${() => setOriginal(null)} submit=${submit}>
         <${Field} label=${t("policy.text")} hint=${t("policy.text_hint")} name="policy">${(attributes) => html`
           <textarea ...${attributes} class="mono" rows="16" spellcheck=${false} autocapitalize="none" defaultValue=${original} />`}<//><//>`}
     </section>`;

@@ -35,10 +35,8 @@ export function Presets({ bucket, keys, reload }) {
     if (key?.secretAccessKey) setMade(key);
     else toast(t("saved"));
   };
-  const remove = async () => {
-    await change("RemoveBucketKeyPreset", { bucketId: bucket.id, accessKeyId: removing.accessKeyId, prefix: removing.prefix });
-    await reload();
-  };
+  const remove = () =>
+    change("RemoveBucketKeyPreset", { bucketId: bucket.id, accessKeyId: removing.accessKeyId, prefix: removing.prefix });
   const named = bucket.globalAliases.length > 0;
   return html`
     <section class="card stack"><div><h2>${t("presets.title")}</h2><p class="hint">${t(named ? "presets.hint" : "presets.needs_name")}</p></div>
@@ -55,7 +53,7 @@ export function Presets({ bucket, keys, reload }) {
         <button class="button" disabled=${!named} onClick=${() => setForm(() => VaultDialog)}>${t("presets.vault")}</button></div>
       ${Form && html`<${Form} bucket=${bucket} keys=${keys} close=${() => setForm(null)} done=${done} />`}
       ${removing && html`<${FormDialog} title=${t("presets.remove", { name: sanitizeName(removing.name) })} action=${t("remove")} danger
-        close=${() => setRemoving(null)} submit=${remove}><p>${t("presets.remove_hint")}</p><//>`}
+        close=${() => setRemoving(null)} submit=${remove} reload=${reload}><p>${t("presets.remove_hint")}</p><//>`}
       ${made && !Form && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}
     </section>`;
 }
@@ -89,7 +87,7 @@ function PrefixDialog({ bucket, keys, close, done }) {
     await done(made);
   };
   return html`
-    <${FormDialog} title=${t("presets.prefix")} action=${t("save")} close=${close} submit=${submit}>
+    <${FormDialog} title=${t("presets.prefix")} close=${close} submit=${submit}>
       <${Field} label=${t("presets.folder")} hint=${t("presets.folder_hint")} name="prefix" placeholder="alice/" required autofocus
         autocapitalize="none" autocomplete="off" spellcheck=${false} />
       <${KeyChoice} keys=${keys} chosen=${chosen} setChosen=${setChosen} />
@@ -109,7 +107,7 @@ function VaultDialog({ bucket, keys, close, done }) {
     await done(made.key);
   };
   return html`
-    <${FormDialog} title=${t("presets.vault")} action=${t("save")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
+    <${FormDialog} title=${t("presets.vault")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
       <p>${t("presets.vault_hint")} ${!bucket.objectLock && t("lock.enable_hint")}</p>
       <${Field} label=${t("presets.days")} hint=${t("presets.days_hint")} name="days" type="number" min="1" step="1" required
         defaultValue=${before ? before.days ?? before.years * 365 : VAULT_DAYS} />

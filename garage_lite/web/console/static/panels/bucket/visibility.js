@@ -20,10 +20,7 @@ export function Visibility({ bucket, reload }) {
   const routes = bucket.publicRoutes ?? [];
   const isBlocked = ["BlockPublicPolicy", "RestrictPublicBuckets"].some((name) => bucket.publicAccessBlock?.includes(name));
   const isReadable = routes.includes("policy") && bucket.publicAccess?.read.includes("*");
-  const submit = async () => {
-    await change("SetBucketPublic", { bucketId: bucket.id, enabled: wanted === "public" });
-    await reload();
-  };
+  const submit = () => change("SetBucketPublic", { bucketId: bucket.id, enabled: wanted === "public" });
   const closing = [...new Set([...routes, ...(bucket.blockedRoutes ?? [])].map((route) => (route === "network" ? "policy" : route)))];
   return html`
     <section class="card stack"><h2>${t("exposure.title")}</h2>
@@ -34,7 +31,7 @@ export function Visibility({ bucket, reload }) {
         ${!isReadable && html`<button key="public" class="button" disabled=${isBlocked} onClick=${() => setWanted("public")}>${t("exposure.make_public")}</button>`}
         ${closing.length > 0 && html`<button key="private" class="button" onClick=${() => setWanted("private")}>${t("exposure.make_private")}</button>`}</div>
       ${wanted && html`<${FormDialog} title=${t(`exposure.sure_${wanted}`)} action=${t(`exposure.make_${wanted}`)} danger=${wanted === "public"}
-          close=${() => setWanted(null)} submit=${submit}>
+          close=${() => setWanted(null)} submit=${submit} reload=${reload}>
         ${wanted === "public" ? html`<p>${t("exposure.opening")}</p>` : html`
           <ul class="names">${closing.map((route) => html`<li key=${route}>${t(`exposure.close_${route}`)}</li>`)}</ul>
           <p class="hint">${t("exposure.closing")}</p>`}<//>`}

@@ -1,7 +1,7 @@
 // The page of one access key: its connection settings, permissions, renaming and deletion.
 import { change, read, request, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
 import { PagedList, sortedBy } from "../../parts/list.js";
@@ -44,10 +44,9 @@ export function Key({ id }) {
           onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
           <span>${t("key.create_buckets")}</span></label>`}</section>
       <${IdentityPolicy} holder=${key} hint=${t(key.account ? "people.policy_narrows" : "people.policy_hint")} update=${set} />
-      <div class="row"><button class="button" onClick=${() => setDialog("rename")}>${t("key.rename")}</button>
+      <div class="row"><${DialogButton} label=${t("key.rename")} action=${t("save")} submit=${set}>
+        <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>
         <button class="button danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
-      ${dialog === "rename" && html`<${FormDialog} title=${t("key.rename")} action=${t("save")} close=${() => setDialog(null)} submit=${set}>
-        <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>`}
       ${["delete", "lost"].includes(dialog) && html`<${FormDialog} title=${t(`key.${dialog}_sure`, { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
         <p>${t(`key.${dialog}_hint`, { name: key.account ?? "admin" })}</p>
         ${dialog === "lost" && !key.account && user.inCluster && html`<p>${t("devices.other_boxes")}</p>`}<//>`}`}<//>`;

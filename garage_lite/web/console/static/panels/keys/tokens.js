@@ -23,12 +23,8 @@ export function Tokens() {
   const create = async ({ name, scope, days, password }) => {
     const expiration = days ? new Date(Date.now() + Number(days) * 86400e3).toISOString() : undefined;
     setMade(await change("CreateAdminToken", { name, scope: SCOPES[scope], expiration }, undefined, password));
-    await result.reload();
   };
-  const remove = async () => {
-    await change("DeleteAdminToken", undefined, { id: deleting.id });
-    await result.reload();
-  };
+  const remove = () => change("DeleteAdminToken", undefined, { id: deleting.id });
   return html`
     <section class="stack"><div class="spread"><h2>${t("tokens.title")}</h2>
       <button class="button" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("tokens.create")}</button></div>
@@ -40,7 +36,7 @@ export function Tokens() {
           <td>${describeScope(token.scope)}</td><td class="wide-only">${expiry(token)}</td>
           <td class="number">${token.id && html`<button class="button quiet danger small" aria-label=${t("tokens.delete", { name: token.name })} onClick=${() => setDeleting(token)}><${Icon} name="trash" /></button>`}</td></tr>`)}</tbody>
       </table></div>`}<//>`}<//>
-      ${creating && html`<${FormDialog} title=${t("tokens.create")} action=${t("create")} close=${() => setCreating(false)} submit=${create}>
+      ${creating && html`<${FormDialog} title=${t("tokens.create")} action=${t("create")} close=${() => setCreating(false)} submit=${create} reload=${result.reload}>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
         <fieldset class="stack tight"><legend>${t("tokens.scope")}</legend>${Object.keys(SCOPES).map((scope, at) => html`
           <label key=${scope} class="check"><input type="radio" name="scope" value=${scope} defaultChecked=${at === 0} /><span>${t(`tokens.${scope}`)}</span></label>`)}</fieldset>
@@ -48,7 +44,7 @@ export function Tokens() {
       ${made && html`<${Dialog} title=${t("tokens.made", { name: made.name })} close=${() => setMade(null)}>
         <p>${t("tokens.once")}</p><${Copyable} text=${made.secretToken} label=${t("tokens.token")} />
         <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
-      ${deleting && html`<${FormDialog} title=${t("tokens.delete", { name: deleting.name })} action=${t("delete")} danger close=${() => setDeleting(null)} submit=${remove}>
+      ${deleting && html`<${FormDialog} title=${t("tokens.delete", { name: deleting.name })} action=${t("delete")} danger close=${() => setDeleting(null)} submit=${remove} reload=${result.reload}>
         <p>${t("tokens.delete_hint")}</p><//>`}
     </section>`;
 }

@@ -15,16 +15,15 @@ function hostAndPort(typed) {
   return /:[^\]]*$/.test(text) ? text : `${text}:${RPC_PORT}`;
 }
 
-export function NewAddress({ node, close, reload }) {
+export function NewAddress({ node, ...form }) {
   const name = nodeName(node);
   const submit = async ({ address }) => {
     const [{ success, error }] = await change("ConnectClusterNodes", [`${node.id}@${hostAndPort(address)}`]);
     if (!success) throw new Error(t("rescue.address_failed", { why: error }));
     toast(t("rescue.address_done", { name }));
-    await reload();
   };
   return html`
-    <${FormDialog} title=${t("rescue.address_title", { name })} action=${t("rescue.address_connect")} close=${close} submit=${submit}>
+    <${FormDialog} title=${t("rescue.address_title", { name })} action=${t("rescue.address_connect")} submit=${submit} ...${form}>
       <${Field} label=${t("rescue.address_field")} hint=${t("rescue.address_hint")} name="address" required autofocus
         autocomplete="off" autocapitalize="none" spellcheck="false" /><//>`;
 }

@@ -23,7 +23,6 @@ export function Role({ node, nodes, layout, close, reload }) {
     if (place) tags.push(geoTag(place));
     const size = kind === "gateway" ? null : fromGigabytes(capacity, proposed);
     await change("UpdateClusterLayout", { roles: [{ id: node.id, zone: existingSpelling(zone, zones), capacity: size, tags }] });
-    await reload();
   };
   const remove = async () => {
     await change("UpdateClusterLayout", { roles: [{ id: node.id, remove: true }] });
@@ -32,7 +31,7 @@ export function Role({ node, nodes, layout, close, reload }) {
   };
   const pin = place ? [{ id: node.id, name: nodeName(node), good: true, place }] : [];
   return html`
-    <${FormDialog} title=${t("role.title", { name: nodeName(node) })} action=${t("role.stage")} close=${close} submit=${submit} wide>
+    <${FormDialog} title=${t("role.title", { name: nodeName(node) })} action=${t("role.stage")} close=${close} submit=${submit} reload=${reload} wide>
       <fieldset class="choices"><legend class="hidden-text">${t("role.kind")}</legend>${["storage", "gateway"].map((each) => html`
         <label key=${each} class="choice"><input type="radio" name="kind" value=${each} checked=${kind === each} onChange=${() => setKind(each)} />
           <span><strong>${t(`role.${each}`)}</strong><span class="hint">${t(`role.${each}_hint`)}</span></span></label>`)}</fieldset>

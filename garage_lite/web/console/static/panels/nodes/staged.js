@@ -2,7 +2,7 @@
 // which failures the cluster survives before and after.
 import { change, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
-import { FormDialog, Password } from "../../parts/dialog.js";
+import { DialogButton, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
 import { ErrorNotice, Notice, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
@@ -51,15 +51,10 @@ function describeChange(role, layout) {
 
 function ChangePreview({ preview, stored, names, layout, pending, reload, drop }) {
   const [speed, setSpeed] = useState(50);
-  const [confirming, setConfirming] = useState(false);
   const moves = stored === null ? [] : incomingBytes(preview.statistics, stored); // unknown without a quorum
   const most = Math.max(0, ...moves.map((move) => move.bytes));
   const seconds = (most * 8) / (speed * 1e6);
-  const title = t("staged.apply");
-  const apply = async ({ password }) => {
-    await change("ApplyClusterLayout", { version: layout.version + 1 }, {}, password);
-    await reload();
-  };
+  const apply = ({ password }) => change("ApplyClusterLayout", { version: layout.version + 1 }, {}, password);
   return html`
     <div class="grid compare">
       <div><h3>${t("staged.before")}</h3><p>${durabilityText(layout.durability, pending)}</p></div>
@@ -73,7 +68,6 @@ function ChangePreview({ preview, stored, names, layout, pending, reload, drop }
         <div class="speed"><label for="speed">${t("staged.speed")}</label>
           <${NumberInput} id="speed" min="1" max="100000" step="any" defaultValue=${speed} onValue=${(value) => value && setSpeed(value)} />
           <strong>${t("staged.takes", { time: duration(seconds) })}</strong></div></div>`}
-    <div class="actions">${drop}<button class="button primary" onClick=${() => setConfirming(true)}>${title}</button></div>
-    ${confirming && html`<${FormDialog} title=${title} action=${t("staged.start")} close=${() => setConfirming(false)} submit=${apply}>
-      <p>${t("staged.start_hint")}</p><${Password} /><//>`}`;
+    <div class="actions">${drop}<${DialogButton} label=${t("staged.apply")} kind="primary" action=${t("staged.start")} submit=${apply} reload=${reload}>
+      <p>${t("staged.start_hint")}</p><${Password} /><//></div>`;
 }

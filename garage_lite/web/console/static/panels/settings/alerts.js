@@ -1,18 +1,17 @@
 // Alert settings: who is notified of problems, and on which channels.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { currentLanguage, serverText, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 
 const MAIL_PORTS = { tls: 465, starttls: 587, none: 25 };
 const MINUTES = [5, 15, 60, 240];
 
 export function Alerts() {
   const result = useQuery(() => read("GetAlertSettings"), []);
-  const [setting, setSetting] = useState(null);
   const set = async (body) => {
     await change("UpdateAlertSettings", { language: currentLanguage(), ...body });
     await result.reload();
@@ -33,24 +32,22 @@ export function Alerts() {
         <select ...${attributes} onChange=${(event) => withToast(() => set({ awaySeconds: Number(event.target.value) }), t("saved"))}>
           ${[...new Set([...MINUTES, Math.round(awaySeconds / 60)])].sort((a, b) => a - b).map((minutes) => html`
             <option key=${minutes} value=${minutes * 60} selected=${minutes * 60 === awaySeconds}>${t("alerts.minutes", { n: minutes })}</option>`)}</select>`}<//>
-      <div class="row"><button class="button" onClick=${() => setSetting("mail")}>${t("alerts.set_mail")}</button>
-        <button class="button" onClick=${() => setSetting("webhook")}>${t("alerts.set_webhook")}</button>
-        ${(webhook || mail) && html`<${AsyncButton} class="button" run=${test}>${t("alerts.test")}<//>`}</div>
-      ${setting === "mail" && html`<${Mail} mail=${mail} close=${() => setSetting(null)} set=${set} />`}
-      ${setting === "webhook" && html`<${Webhook} close=${() => setSetting(null)} set=${set} />`}`}<//></section>`;
+      <div class="row"><${Mail} mail=${mail} set=${set} />
+        <${Webhook} set=${set} />
+        ${(webhook || mail) && html`<${AsyncButton} class="button" run=${test}>${t("alerts.test")}<//>`}</div>`}<//></section>`;
 }
 
-function Webhook({ close, set }) {
+function Webhook({ set }) {
   const submit = ({ url, plain }) => set({ webhook: { url, plain: Boolean(plain) } });
-  return html`<${FormDialog} title=${t("alerts.webhook")} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${DialogButton} label=${t("alerts.set_webhook")} title=${t("alerts.webhook")} action=${t("save")} submit=${submit}>
     <${Field} label=${t("alerts.webhook_url")} hint=${t("alerts.webhook_hint")} name="url" type="url" required autofocus placeholder="https://ntfy.sh/my-garage" />
     <label class="check"><input type="checkbox" name="plain" /><span>${t("alerts.webhook_plain")}</span></label><//>`;
 }
 
-function Mail({ mail, close, set }) {
+function Mail({ mail, set }) {
   const submit = ({ host, port, security, user, password, sender, to }) =>
     set({ mail: { host, security, user, sender, to: to.split(/[\s,]+/).filter(Boolean), ...(port && { port: Number(port) }), ...(password && { password }) } });
-  return html`<${FormDialog} title=${t("alerts.mail")} action=${t("save")} close=${close} submit=${submit} wide>
+  return html`<${DialogButton} label=${t("alerts.set_mail")} title=${t("alerts.mail")} action=${t("save")} submit=${submit} wide>
     <p class="hint">${t("alerts.mail_hint")}</p>
     <div class="grid">
       <${Field} label=${t("alerts.mail_to")} hint=${t("alerts.mail_to_hint")} name="to" required autofocus defaultValue=${mail?.to.join(" ") ?? ""} />

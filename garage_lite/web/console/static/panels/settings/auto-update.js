@@ -48,16 +48,14 @@ function Card({ status, reload }) {
 function Release({ status: { available, waitingFor, updating, requested, error }, reload }) {
   const { version, needsConfirmation, refusal } = available;
   const [confirming, setConfirming] = useState(false);
-  const install = async ({ password }) => {
-    await onNode("self", "InstallUpdate", { version, noWayBack: needsConfirmation }, password);
-    await reload();
-  };
+  const install = ({ password }) =>
+    onNode("self", "InstallUpdate", { version, noWayBack: needsConfirmation }, password);
   const isBusy = updating || (requested && !error);
   const note = refusal ? serverText(refusal) : waitingFor ? t(`update.wait_${waitingFor}`)
     : isBusy ? t("update.running") : needsConfirmation && t("update.needs_confirmation");
   const button = !refusal && !isBusy && html`<button class="button small" onClick=${() => setConfirming(true)}>${t("update.now")}</button>`;
   return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note}<//>
-    ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install}>
+    ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install} reload=${reload}>
       <p>${t("update.now_hint")} ${t("update.goes_back")}</p>
       ${needsConfirmation && html`<label class="check"><input type="checkbox" required /><span>${t("update.no_way_back")}</span></label>`}
       <${Password} /><//>`}`;

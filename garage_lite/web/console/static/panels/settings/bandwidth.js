@@ -1,10 +1,10 @@
 // The limit on the bandwidth that this node uses to send data to other nodes.
 import { onNode, read, useQuery } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { number, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 
 const VARIABLE = "peer-bandwidth";
 const BYTES = { "": 1, K: 1e3, M: 1e6, G: 1e9 };
@@ -25,7 +25,6 @@ export function Bandwidth() {
     const [health, variables] = await Promise.all([read("GetClusterHealth"), onNode("self", "GetWorkerVariable", { variable: VARIABLE })]);
     return { others: health.knownNodes - 1, limit: variables[VARIABLE] };
   }, []);
-  const [open, setOpen] = useState(false);
   if (!result.error && !result.data?.others) return null; // a single node sends nothing to peers
   const { megabits, from, to } = parseLimit(result.data?.limit ?? "");
   const submit = async (fields) => {
@@ -38,10 +37,9 @@ export function Bandwidth() {
   const values = { n: number(megabits ?? 0, 1), from, to };
   return html`<section class="card spread"><div class="grow"><h2>${t("line.title")}</h2><p class="hint">${t("line.hint")}</p>
     <${QueryResult} result=${result}>${({ limit }) => html`<p>${megabits === undefined ? limit : t(megabits ? (from ? "line.limit_hours" : "line.limit") : "line.none", values)}</p>`}<//></div>
-    <button class="button" onClick=${() => setOpen(true)}>${t("line.set")}</button>
-    ${open && html`<${FormDialog} title=${t("line.set")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+    <${DialogButton} label=${t("line.set")} action=${t("save")} submit=${submit}>
       <${Field} label=${t("line.megabits")} hint=${t("line.megabits_hint")} name="megabits" type="number" min="1" max="7999" step="any" autofocus defaultValue=${megabits || ""} />
       <div class="grid"><${Field} label=${t("line.from")} name="from" type="time" defaultValue=${from} />
         <${Field} label=${t("line.to")} name="to" type="time" defaultValue=${to} /></div>
-      <p class="hint">${t("line.hours_hint")}</p><//>`}</section>`;
+      <p class="hint">${t("line.hours_hint")}</p><//></section>`;
 }

@@ -14,22 +14,14 @@ export function ClusterKey() {
   const rotate = async () => {
     await change("RotateClusterKey");
     toast(t("cluster_key.rotated"));
-    await result.reload();
   };
-  const restore = async ({ kit, phrase }) => {
-    await change("ImportClusterKeys", { kit: await kit.text(), phrase });
+  const importKeys = async (source) => {
+    await change("ImportClusterKeys", source);
     toast(t("cluster_key.imported"));
     await result.reload();
   };
-  const restoreFromBackup = async () => {
-    await change("ImportClusterKeys", { fromBackups: true });
-    toast(t("cluster_key.imported"));
-    await result.reload();
-  };
-  const giveUp = async ({ password }) => {
-    await change("GiveUpClusterKey", { id: dialog.id }, undefined, password);
-    await result.reload();
-  };
+  const restore = async ({ kit, phrase }) => importKeys({ kit: await kit.text(), phrase });
+  const giveUp = ({ password }) => change("GiveUpClusterKey", { id: dialog.id }, undefined, password);
   return html`<section class="card stack"><div><h2>${t("cluster_key.title")}</h2><p class="hint">${t("cluster_key.hint")}</p></div>
     <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
       ${fileError && html`<${Notice} kind="bad">${serverText(fileError)}<//>`}
@@ -41,11 +33,11 @@ export function ClusterKey() {
         <div><button class="button" onClick=${() => setDialog("rotate")}>${t("cluster_key.rotate")}</button></div>`}
       ${keys.some((key) => key.isMissing) && html`<div class="row"><button class="button primary" onClick=${() => setDialog("restore")}>${t("cluster_key.import_title")}</button>
         <button class="button" onClick=${() => setDialog("backup")}>${t("cluster_key.import_backup")}</button></div>`}`}<//>
-    ${dialog === "rotate" && html`<${FormDialog} title=${t("cluster_key.rotate")} action=${t("cluster_key.rotate_action")} close=${close} submit=${rotate}>
+    ${dialog === "rotate" && html`<${FormDialog} title=${t("cluster_key.rotate")} action=${t("cluster_key.rotate_action")} close=${close} submit=${rotate} reload=${result.reload}>
       <p>${t("cluster_key.rotate_hint")}</p><//>`}
-    ${dialog?.id && html`<${FormDialog} title=${t("cluster_key.give_up_title", dialog)} action=${t("cluster_key.give_up")} danger close=${close} submit=${giveUp}>
+    ${dialog?.id && html`<${FormDialog} title=${t("cluster_key.give_up_title", dialog)} action=${t("cluster_key.give_up")} danger close=${close} submit=${giveUp} reload=${result.reload}>
       <p>${t("cluster_key.give_up_hint")}</p><${Password} /><//>`}
-    ${dialog === "backup" && html`<${FormDialog} title=${t("cluster_key.import_backup")} action=${t("cluster_key.import_action")} close=${close} submit=${restoreFromBackup}>
+    ${dialog === "backup" && html`<${FormDialog} title=${t("cluster_key.import_backup")} action=${t("cluster_key.import_action")} close=${close} submit=${() => importKeys({ fromBackups: true })}>
       <p>${t("cluster_key.import_backup_hint")}</p><//>`}
     ${dialog === "restore" && html`<${FormDialog} title=${t("cluster_key.import_title")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
       <${Field} label=${t("kit.title")} name="kit" type="file" accept=".txt,text/plain" required />

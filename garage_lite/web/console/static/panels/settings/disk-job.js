@@ -1,13 +1,13 @@
 // The progress and the outcome of replacing or removing a disk.
 import { onNode, request } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { FormDialog, Password } from "../../parts/dialog.js";
+import { DialogButton, Password } from "../../parts/dialog.js";
 import { Job } from "../../parts/job.js";
 import { LostFiles } from "../../parts/problems.js";
 import { Notice } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, number, serverText, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 
 const isRunning = (report) => ["running", "waiting"].includes(report?.state);
 
@@ -132,16 +132,11 @@ export function NodeJob({ node, report, reload }) {
 
 /** For a disk that fails altogether while it is being emptied. */
 function GiveUp({ node, report, reload }) {
-  const [open, setOpen] = useState(false);
   if (report?.state !== "waiting" || report.phase === "healing") return null;
   const submit = ({ password }) =>
     onNode(node, "RemoveDisk", { disk: report.disk, gone: true }, password).then(reload);
-  const title = t("replace.give_up");
-  return html`<button class="button small" onClick=${() => setOpen(true)}>${title}</button> ${
-    open &&
-    html`<${FormDialog} title=${title} action=${title} danger close=${() => setOpen(false)} submit=${submit}>
-      <p>${t("replace.gone_intro")}</p>
-      <${Password} />
-    <//>`
-  }`;
+  return html`<${DialogButton} label=${t("replace.give_up")} kind="small" danger submit=${submit}>
+    <p>${t("replace.gone_intro")}</p>
+    <${Password} />
+  <//>`;
 }

@@ -31,16 +31,14 @@ export function DynamicDns() {
     ${open && html`<${Form} saved=${result.data.settings} close=${() => setOpen(false)} reload=${result.reload} />`}</section>`;
 }
 
-function Form({ saved, close, reload }) {
+function Form({ saved, ...form }) {
   const [protocol, setProtocol] = useState(saved?.protocol ?? "duckdns");
   const kept = saved?.protocol === protocol ? saved : null;
-  const submit = async (fields) => {
-    await change("SetDynamicDns", { ...fields, secret: fields.secret || null, ipv6: Boolean(fields.ipv6) });
-    await reload();
-  };
+  const submit = (fields) =>
+    change("SetDynamicDns", { ...fields, secret: fields.secret || null, ipv6: Boolean(fields.ipv6) });
   const text = (name, more) => html`<${Field} key=${protocol + name} label=${more.label ?? t(`ddns.${name}`)} name=${name}
     defaultValue=${kept?.[name] ?? ""} ...${PLAIN} ...${more} />`;
-  return html`<${FormDialog} title=${t("ddns.title")} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${t("ddns.title")} submit=${submit} ...${form}>
     <${Field} label=${t("ddns.provider")} name="protocol">${(attributes) => html`<select ...${attributes} onChange=${(event) => setProtocol(event.target.value)}>
       ${["duckdns", "dyndns2"].map((each) => html`<option key=${each} value=${each} selected=${each === protocol}>${t(`ddns.provider_${each}`)}</option>`)}</select>`}<//>
     ${text("name", { required: true, hint: t("ddns.name_hint") })}

@@ -143,7 +143,7 @@ function ScheduleDialog({ friend, failure, picked, close, next }) {
       throw new Error(t(fields.passphrase ? "restore.wrong_passphrase" : "friends.has_backup"));
     }
   };
-  return html`<${FormDialog} title=${t("backup.at_friend", friend)} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${t("backup.at_friend", friend)} close=${close} submit=${submit}>
     ${failure && html`<${Notice} kind="warn">${isLocked ? t("friends.has_backup") : t("friends.not_scheduled", { why: failure.message })}<//>`}
     <p class="hint">${t("friends.encrypted")}</p>
     ${isLocked && html`<${Field} label=${t("sheet.passphrase")} hint=${t("restore.passphrase_hint")} name="passphrase" ...${VERBATIM} />`}

@@ -1,15 +1,14 @@
 // The heartbeat: a request each minute to a monitoring service, which notices when it stops.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field } from "../../parts/dialog.js";
 import { Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { serverText, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 
 export function Heartbeat() {
   const result = useQuery(() => read("GetAlertSettings"), []);
-  const [isEditing, setEditing] = useState(false);
   const set = async (heartbeat) => {
     await change("UpdateAlertSettings", { heartbeat });
     await result.reload();
@@ -25,13 +24,15 @@ export function Heartbeat() {
     ${heartbeat && html`<${Address} heartbeat=${heartbeat} remove=${remove} />`}
     ${!heartbeat && html`<p class="soft">${t("heartbeat.none")}</p>`}
     <div class="row">
-      <button class="button" onClick=${() => setEditing(true)}>${t("heartbeat.set")}</button>
+      <${DialogButton} label=${t("heartbeat.set")} title=${t("heartbeat.title")} action=${t("save")} submit=${set}>
+        <${Field} label=${t("heartbeat.url")} hint=${t("heartbeat.url_hint")} name="url" type="url" required autofocus
+          placeholder="https://hc-ping.com/…" />
+      <//>
       ${heartbeat && html`<${AsyncButton} class="button" run=${test}>${t("heartbeat.test")}<//>`}
     </div>`;
   return html`<section class="card stack">
     <div><h2>${t("heartbeat.title")}</h2><p class="hint">${t("heartbeat.hint")}</p></div>
     <${QueryResult} result=${result}>${content}<//>
-    ${isEditing && html`<${AddressDialog} close=${() => setEditing(false)} set=${set} />`}
   </section>`;
 }
 
@@ -42,9 +43,3 @@ const Address = ({ heartbeat, remove }) => html`
     <button class="button small" onClick=${remove}>${t("remove")}</button>
   </li></ul>
   ${heartbeat.error && html`<${Notice} kind="warn">${serverText(heartbeat.error)}<//>`}`;
-
-const AddressDialog = ({ close, set }) => html`
-  <${FormDialog} title=${t("heartbeat.title")} action=${t("save")} close=${close} submit=${({ url }) => set({ url })}>
-    <${Field} label=${t("heartbeat.url")} hint=${t("heartbeat.url_hint")} name="url" type="url" required autofocus
-      placeholder="https://hc-ping.com/…" />
-  <//>`;

@@ -1,23 +1,21 @@
 // An appliance's addresses, and the checks and repairs that otherwise need the command line.
 import { onNode, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { DialogButton, Field } from "../../parts/dialog.js";
 import { QueryResult } from "../../parts/status.js";
 import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
 import { dateTime, number, t } from "../../texts.js";
-import { html, useState } from "../../view.js";
+import { html } from "../../view.js";
 
 const SCRUB_WORKER = "Block scrub worker";
 const POLL_SECONDS = 10;
 
 export function Addresses() {
   const result = useQuery(() => request("/api/box/addresses"), []);
-  const [open, setOpen] = useState(false);
   if (!result.error && !result.data) return null; // the node has a configuration file of its own
   const submit = async (body) => {
     const { restart } = await request("/api/box/addresses", { body });
     toast(t(restart === "none" ? "saved" : `machine.restart_${restart}`));
-    await result.reload();
   };
   const field = (name) => html`<${Field} label=${t(`machine.${name}`)} hint=${t(`machine.${name}_hint`)} name=${name}
     defaultValue=${result.data[name]} autocomplete="off" autocapitalize="none" spellcheck="false" />`;
@@ -25,9 +23,8 @@ export function Addresses() {
     <${QueryResult} result=${result}>${(addresses) => html`<dl class="facts">
       <dt>${t("machine.peers")}</dt><dd>${addresses.peers || t("machine.automatic")}</dd>
       <dt>${t("machine.console")}</dt><dd>${addresses.console || t("machine.none")}</dd></dl>
-      <div class="row"><button class="button" onClick=${() => setOpen(true)}>${t("machine.addresses_change")}</button></div>`}<//>
-    ${open && html`<${FormDialog} title=${t("machine.addresses_change")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
-      ${field("peers")}${field("console")}<//>`}</section>`;
+      <div class="row"><${DialogButton} label=${t("machine.addresses_change")} action=${t("save")} submit=${submit} reload=${result.reload}>
+        ${field("peers")}${field("console")}<//></div>`}<//></section>`;
 }
 
 async function readScrub() {

@@ -21,12 +21,8 @@ export function NotificationTargets() {
   const save = async ({ name, url, token }) => {
     if (!editing.name && result.data.some((each) => each.name === name.trim())) throw new Error(t("targets.exists"));
     await change("SetNotificationTarget", { name: editing.name ?? name.trim(), url, token });
-    await result.reload();
   };
-  const remove = async () => {
-    await change("DeleteNotificationTarget", { name: deleting });
-    await result.reload();
-  };
+  const remove = () => change("DeleteNotificationTarget", { name: deleting });
   return html`<section class="card stack"><div><h2>${t("targets.title")}</h2><p class="hint">${t("targets.hint")}</p></div>
     <${QueryResult} result=${result}>${(targets) => html`
       ${targets.length ? html`<ul class="names">${targets.map((target) => html`<li key=${target.name}>
@@ -38,11 +34,11 @@ export function NotificationTargets() {
         : html`<p class="soft">${t("targets.none")}</p>`}
       ${dropped > 0 && html`<${Notice} kind="warn">${t("targets.dropped", { count: dropped })}<//>`}
       <div class="row"><button class="button" onClick=${() => setEditing({})}>${t("targets.add")}</button></div>`}<//>
-    ${editing && html`<${FormDialog} title=${editing.name ? t("targets.replace_title", editing) : t("targets.add")} action=${t("save")} close=${() => setEditing(null)} submit=${save}>
+    ${editing && html`<${FormDialog} title=${editing.name ? t("targets.replace_title", editing) : t("targets.add")} close=${() => setEditing(null)} submit=${save} reload=${result.reload}>
       ${!editing.name && html`<${Field} label=${t("targets.name")} hint=${t("targets.name_hint")} name="name" required autofocus autocomplete="off" />`}
       <${Field} label=${t("targets.url")} name="url" type="url" required placeholder="https://app.example.org/s3-events" />
       <${Field} label=${t("targets.token")} hint=${t("targets.token_hint")} name="token" type="password" autocomplete="new-password" /><//>`}
-    ${deleting && html`<${FormDialog} title=${t("targets.delete_sure", { name: deleting })} action=${t("targets.delete")} danger close=${() => setDeleting(null)} submit=${remove}>
+    ${deleting && html`<${FormDialog} title=${t("targets.delete_sure", { name: deleting })} action=${t("targets.delete")} danger close=${() => setDeleting(null)} submit=${remove} reload=${result.reload}>
       <p>${t("targets.delete_hint")}</p><//>`}</section>`;
 }
 

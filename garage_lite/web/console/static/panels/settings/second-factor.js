@@ -29,7 +29,7 @@ export function SecondFactor({ added }) {
   return html`<section class="card spread"><div class="grow"><h2>${t("factor.title")}</h2>
       <p class="hint">${action === "add" ? t("factor.hint") : t("factor.on", { count: user.recoveryCodes })}</p></div>
     <button class="button" onClick=${() => setDialog(action)}>${t(`factor.${action}`)}</button>
-    ${dialog === "add" && html`<${FormDialog} title=${t("factor.add")} action=${t("save")} close=${close} submit=${add}><${Secret} />
+    ${dialog === "add" && html`<${FormDialog} title=${t("factor.add")} close=${close} submit=${add}><${Secret} />
       <${Field} label=${t("welcome.code")} name="code" required inputmode="numeric" autocomplete="one-time-code" /><${Password} autofocus=${false} /><//>`}
     ${dialog === "remove" && html`<${FormDialog} title=${t("factor.title")} action=${t("factor.remove")} danger close=${close} submit=${remove}><${Password} />
       <${Field} label=${t("welcome.code")} hint=${t("welcome.code_hint")} name="code" required autocomplete="one-time-code" spellcheck=${false} /><//>`}

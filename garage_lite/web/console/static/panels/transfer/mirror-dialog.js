@@ -11,16 +11,15 @@ import { BandwidthFields, bandwidthOf, Check, ConnectionFields, ServerFields, VE
 const HOUR = 3600;
 const INTERVALS = [300, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];
 
-export function MirrorDialog({ mirror, close, reload }) {
+export function MirrorDialog({ mirror, ...form }) {
   const interval = mirror?.intervalSeconds ?? HOUR;
   const [deletes, setDeletes] = useState(false);
   const submit = async (fields) => {
     const settings = { intervalSeconds: Number(fields.interval), delete: Boolean(fields.delete), ...bandwidthOf(fields), ...accessOf(fields, mirror) };
     if (mirror) await change("UpdateMirror", { ...settings, name: mirror.name }, undefined, fields.password);
     else await change("CreateMirror", { ...settings, bucketId: fields.bucketId, name: fields.name.trim(), url: destinationOf(fields) }, undefined, fields.password);
-    await reload();
   };
-  return html`<${FormDialog} title=${mirror ? t("transfer.mirror_change", { name: mirror.name }) : t("transfer.mirror_new")} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${mirror ? t("transfer.mirror_change", { name: mirror.name }) : t("transfer.mirror_new")} submit=${submit} ...${form}>
     ${!mirror && html`<${BucketField} />`}
     <${ServerFields} saved=${mirror} />
     ${!mirror && html`<${Field} label=${t("transfer.remote_bucket")} hint=${t("transfer.remote_bucket_hint")} name="remoteBucket" ...${VERBATIM} />`}

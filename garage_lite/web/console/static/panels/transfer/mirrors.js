@@ -19,7 +19,6 @@ export function Mirrors() {
   const remove = async () => {
     const { unfinishedUploads } = await change("DeleteMirror", { name: removed });
     if (unfinishedUploads.length) toast(t("transfer.uploads_left", { keys: sanitizeName(unfinishedUploads.join(", ")) }), "bad");
-    await result.reload();
   };
   const removeButton = (name) => html`<button key="remove" class="button small" onClick=${() => setRemoved(name)}>${t("transfer.remove")}</button>`;
   return html`<section class="card stack"><div><h2>${t("transfer.mirrors")}</h2><p class="hint">${t("transfer.mirrors_hint")}</p></div>
@@ -29,7 +28,7 @@ export function Mirrors() {
       ${mirrors.map((mirror) => html`<${Mirror} key=${mirror.name} mirror=${mirror} reload=${result.reload}>
         <button key="change" class="button small" onClick=${() => setEdited({ mirror })}>${t("transfer.change")}</button>${removeButton(mirror.name)}<//>`)}`}<//>
     ${edited && html`<${MirrorDialog} mirror=${edited.mirror} close=${() => setEdited(null)} reload=${result.reload} />`}
-    ${removed && html`<${FormDialog} title=${t("transfer.remove_sure", { name: sanitizeName(removed) })} action=${t("transfer.remove")} danger close=${() => setRemoved(null)} submit=${remove}>
+    ${removed && html`<${FormDialog} title=${t("transfer.remove_sure", { name: sanitizeName(removed) })} action=${t("transfer.remove")} danger close=${() => setRemoved(null)} submit=${remove} reload=${result.reload}>
       <p>${t("transfer.remove_hint")}</p><//>`}</section>`;
 }
 

@@ -105,12 +105,9 @@ function Menu({ entry, title, open, close, reload }) {
     <div class="actions"><button class="button" onClick=${close}>${t("close")}</button></div><//>`;
 }
 
-function OffDialog({ entry: { destination, isEncrypted }, title, close, reload }) {
-  const submit = async ({ password }) => {
-    await request("/api/backup/off", { body: { password, destination } });
-    await reload();
-  };
-  return html`<${FormDialog} title=${title} action=${t("backup.switch_off")} close=${close} submit=${submit}>
+function OffDialog({ entry: { destination, isEncrypted }, title, ...form }) {
+  const submit = ({ password }) => request("/api/backup/off", { body: { password, destination } });
+  return html`<${FormDialog} title=${title} action=${t("backup.switch_off")} submit=${submit} ...${form}>
     <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
 }
 

@@ -53,7 +53,7 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
     await reload();
     toast(t("saved"));
   };
-  return html`<${FormDialog} title=${title} action=${t("save")} danger=${isLowered} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${title} danger=${isLowered} close=${close} submit=${submit}>
     <${IntervalField} seconds=${entry.intervalSeconds} /><${RotateField} entry=${entry} />
     <fieldset class="stack"><legend>${t("generations.how_many")}</legend>
       <div class="counts">${PERIODS.map((period) => html`<${Field} key=${period} label=${t(`generations.${period}`)} name=${period} type="number" required

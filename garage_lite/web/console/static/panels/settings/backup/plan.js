@@ -50,7 +50,7 @@ export function BucketsDialog({ entry: { destination }, title, close, reload }) 
     await reload();
     toast(t("saved"));
   };
-  return html`<${FormDialog} title=${title} action=${t("save")} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${title} close=${close} submit=${submit}>
     ${buckets.field}<${Password} autofocus=${false} /><//>`;
 }
 

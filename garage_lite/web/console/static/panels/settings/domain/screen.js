@@ -1,7 +1,7 @@
 // The screen "Domain and HTTPS", and the card in the settings that leads to it.
 import { change, read, request, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
-import { Field, FormDialog } from "../../../parts/dialog.js";
+import { DialogButton, Field } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { useJobs } from "../../../parts/job.js";
 import { Notice, QueryResult } from "../../../parts/status.js";
@@ -43,7 +43,6 @@ export function DomainScreen() {
 
 /** The S3 address of the owner's VPN, reverse proxy or tunnel. */
 function OwnProxy({ addresses: { proxyUrl, proxyIsVpn, configuredUrl }, reload }) {
-  const [open, setOpen] = useState(false);
   const { data } = useQuery(() => request("/api/endpoints"), [proxyUrl]);
   const found = !proxyUrl && data && [data, ...data.others].find(({ reach }) => reach === "vpn")?.url;
   const submit = async ({ url, vpn }) => {
@@ -55,9 +54,8 @@ function OwnProxy({ addresses: { proxyUrl, proxyIsVpn, configuredUrl }, reload }
     ${configuredUrl && html`<${Notice}>${t("domain.proxy_configured", { url: configuredUrl })}<//>`}
     ${found && html`<${Notice}>${t("domain.proxy_found", { url: found })}<//>`}
     ${proxyUrl && html`<${Copyable} text=${proxyUrl} label=${t("domain.proxy_url")} />`}
-    <div><button class="button" onClick=${() => setOpen(true)}>${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")}</button></div>
-    ${open && html`<${FormDialog} title=${t("domain.proxy")} action=${t("save")} close=${() => setOpen(false)} submit=${submit}>
+    <div><${DialogButton} label=${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")} title=${t("domain.proxy")} action=${t("save")} submit=${submit}>
       <${Field} label=${t("domain.proxy_url")} hint=${t("domain.proxy_url_hint")} name="url" inputmode="url" autofocus autocapitalize="none"
         autocomplete="off" spellcheck=${false} placeholder="https://s3.example.org" defaultValue=${proxyUrl || found || ""} />
-      <label class="check"><input type="checkbox" name="vpn" defaultChecked=${proxyIsVpn || found} /><span>${t("domain.proxy_vpn")}</span></label><//>`}</section>`;
+      <label class="check"><input type="checkbox" name="vpn" defaultChecked=${proxyIsVpn || found} /><span>${t("domain.proxy_vpn")}</span></label><//></div></section>`;
 }

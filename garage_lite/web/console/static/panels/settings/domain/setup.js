@@ -1,6 +1,6 @@
 // The two steps that set up a domain: check it, then request its certificates.
-import { change, errorText } from "../../../api.js";
-import { Field } from "../../../parts/dialog.js";
+import { change } from "../../../api.js";
+import { Field, Form } from "../../../parts/dialog.js";
 import { Notice } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { t } from "../../../texts.js";
@@ -44,26 +44,15 @@ export function Setup({ status, saved, cancel }) {
 }
 
 function Request({ old, status, challenge, report, saved }) {
-  const [error, setError] = useState(null);
-  const [busy, setBusy] = useState(false);
   const [directory, setDirectory] = useState(old.directoryUrl ?? LETS_ENCRYPT);
   const isLetsEncrypt = [LETS_ENCRYPT, ""].includes(directory.trim());
   const isDoubtful = ["unknown", "problem"].includes(report?.verdict);
-  const submit = async (event) => {
-    event.preventDefault();
-    const fields = Object.fromEntries(new FormData(event.target));
-    setBusy(true);
-    setError(null);
-    try {
-      await change("SetHttpsSettings", settingsOf(fields, report.domain, challenge, old));
-      if (fields.router) await withToast(() => change("SetRouterWebPorts", { open: true }), t("domain.router_done"));
-      await saved();
-    } catch (failed) {
-      setError(failed);
-    }
-    setBusy(false);
+  const submit = async (fields) => {
+    await change("SetHttpsSettings", settingsOf(fields, report.domain, challenge, old));
+    if (fields.router) await withToast(() => change("SetRouterWebPorts", { open: true }), t("domain.router_done"));
   };
-  return html`<form class="card stack" onSubmit=${submit}><h2>${t("domain.step_request")}</h2>
+  const action = t(isDoubtful ? "domain.anyway" : "domain.request");
+  return html`<${Form} kind="card" action=${action} disabled=${!report} submit=${submit} reload=${saved}><h2>${t("domain.step_request")}</h2>
     <${Field} label=${status.isEmailRequired ? t("domain.email") : `${t("domain.email")} ${t("domain.optional")}`} hint=${t("domain.email_hint")}
       name="email" type="email" required=${status.isEmailRequired} defaultValue=${old.email ?? ""} />
     ${challenge === DNS && html`<${Provider} old=${old} providers=${status.dnsProviders} unavailable=${status.unavailableDnsProviders} />`}
@@ -78,9 +67,7 @@ function Request({ old, status, challenge, report, saved }) {
     <label class="check"><input type="checkbox" name="acceptTerms" required /><span>${t(isLetsEncrypt ? "domain.terms_default" : "domain.terms")}</span></label>
     <p class="hint">${t("domain.logs")} ${isLetsEncrypt && html`<a href=${LETS_ENCRYPT_TERMS} target="_blank" rel="noreferrer">${t("domain.terms_read")}</a>`}</p>
     ${!report && html`<p class="soft">${t("domain.check_first")}</p>`}
-    ${isDoubtful && html`<${Notice}>${t("domain.anyway_hint")}<//>`}
-    ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
-    <div class="actions"><button class="button primary" disabled=${busy || !report}>${t(isDoubtful ? "domain.anyway" : "domain.request")}</button></div></form>`;
+    ${isDoubtful && html`<${Notice}>${t("domain.anyway_hint")}<//>`}<//>`;
 }
 
 /** Return the body of SetHttpsSettings. Saved credentials are kept if all their fields are empty. */

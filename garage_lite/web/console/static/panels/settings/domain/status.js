@@ -2,7 +2,7 @@
 import { change } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Copyable } from "../../../parts/copy.js";
-import { FormDialog } from "../../../parts/dialog.js";
+import { DialogButton, FormDialog } from "../../../parts/dialog.js";
 import { Job } from "../../../parts/job.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
@@ -14,13 +14,9 @@ const KINDS = { valid: "good", pending: "", failed: "bad", expired: "bad" };
 
 export function Status({ status, reload, edit }) {
   const { settings: { domain, challenge, routerPorts }, certificates, errors, s3Url } = status;
-  const [removing, setRemoving] = useState(false);
   const check = useCheck();
   const act = (operation, body, done) => () => withToast(() => change(operation, body).finally(reload), done);
-  const remove = async () => {
-    await change("DeleteHttpsSettings");
-    await reload();
-  };
+  const remove = () => change("DeleteHttpsSettings");
   const hasFailed = errors.length > 0 || certificates.some((each) => each.error);
   return html`<section class="card stack"><h2>${domain}</h2>
     ${s3Url && html`<dl class="facts"><dt>${t("domain.s3")}</dt><dd><${Copyable} text=${s3Url} label=${t("domain.s3")} /></dd></dl>`}
@@ -31,14 +27,13 @@ export function Status({ status, reload, edit }) {
       ${hasFailed && html`<${AsyncButton} class="button primary" run=${act("RenewCertificates", {})}>${t("domain.retry")}<//>`}
       <${AsyncButton} class="button" run=${() => check.run(domain, challenge).then(reload)}>${t("domain.check")}<//>
       <button class="button" onClick=${edit}>${t("domain.change")}</button>
-      <button class="button" onClick=${() => setRemoving(true)}>${t("domain.remove")}</button></div>
+      <${DialogButton} label=${t("domain.remove")} action=${t("remove")} danger submit=${remove} reload=${reload}>
+        <p>${t("domain.remove_hint", { domain })}</p><//></div>
     <${CheckResult} check=${check} />
     ${routerPorts ? html`<div class="spread"><p class="grow">${t("domain.router_on")}</p>
         <${AsyncButton} class="button small" run=${act("SetRouterWebPorts", { open: false }, t("saved"))}>${t("domain.router_stop")}<//></div>`
       : check.report?.canAskRouter && html`<div>
-        <${AsyncButton} class="button" run=${act("SetRouterWebPorts", { open: true }, t("domain.router_done"))}>${t("domain.router_ask")}<//></div>`}
-    ${removing && html`<${FormDialog} title=${t("domain.remove")} action=${t("remove")} danger close=${() => setRemoving(false)} submit=${remove}>
-      <p>${t("domain.remove_hint", { domain })}</p><//>`}</section>`;
+        <${AsyncButton} class="button" run=${act("SetRouterWebPorts", { open: true }, t("domain.router_done"))}>${t("domain.router_ask")}<//></div>`}</section>`;
 }
 
 const Certificate = ({ name, state, isBusy, expiresAt, nextAttemptAt, error }) => html`<li><div class="stack tight grow">
