@@ -1,6 +1,6 @@
 // The keys panel: access keys for S3, and admin tokens for the Admin API.
 import { change, read, request, useQuery } from "../api.js";
-import { DialogButton, Field, FormDialog } from "../parts/dialog.js";
+import { Check, DialogButton, Field, FormDialog, VERBATIM } from "../parts/dialog.js";
 import { NewKey } from "../parts/key.js";
 import { Choice, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
@@ -51,7 +51,7 @@ function Keys() {
       ${user.administrator && html`<${DialogButton} label=${t("key_import.title")} action=${t("key_import.action")} submit=${importKey} reload=${result.reload}>
         <p class="hint">${t("key_import.hint")}</p>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
-        <${Field} label=${t("key.id")} name="id" required autocapitalize="none" autocomplete="off" spellcheck=${false} />
+        <${Field} label=${t("key.id")} name="id" required ...${VERBATIM} />
         <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
       <${DialogButton} label=${t("keys.create")} action=${t("create")} submit=${submit}>
         <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
@@ -79,7 +79,7 @@ function Connect() {
     <${Field} label=${t("keys.name")} hint=${t(kind === "drives" ? "drives.name_hint" : "devices.name_hint")} name="name" required autofocus />
     ${kind === "drives" ? html`<${DrivePlace} key=${account} places=${data} />` : html`<${Choice} label=${t("devices.place")} name="place"
       options=${data.map(([value, hasBin]) => ({ value, text: sanitizeName(value) + (hasBin ? "" : t("devices.no_bin")) }))} />
-    <label class="check"><input type="checkbox" name="reuse" />${t("devices.reuse")}</label>`}
+    <${Check} label=${t("devices.reuse")} name="reuse" />`}
     <${ErrorNotice} error=${error} /><//>`;
 }
 
@@ -93,9 +93,8 @@ function BucketChoice() {
   return html`
     <${Choice} label=${t("keys.grant_bucket")} name="bucketId" before=${[none]} options=${buckets.data ?? []} value=${chosen} setValue=${setChosen} />
     <${ErrorNotice} error=${buckets.error} />
-    ${chosen && html`<${Field} label=${t("keys.grant_access")} name="access">${(attributes) => html`<select ...${attributes}
-      value=${access} onChange=${(event) => setAccess(event.target.value)}>
-      <option value="write">${t("keys.grant_write")}</option><option value="read">${t("keys.grant_read")}</option></select>`}<//>`}
+    ${chosen && html`<${Choice} label=${t("keys.grant_access")} name="access" value=${access} setValue=${setAccess}
+      options=${[{ value: "write", text: t("keys.grant_write") }, { value: "read", text: t("keys.grant_read") }]} />`}
     ${(chosen ? access === "write" : !user.administrator) && html`<${PermanentDelete} bucket=${info.data} anyLevel=${!user.administrator} />`}`;
 }
 

@@ -3,7 +3,7 @@ import { onNode, read, request, useQuery } from "../api.js";
 import { healthSummary, isMissed, isRemoved, nodeName } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
 import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
-import { Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
+import { Card, Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, expectedEnd, number, percent, rate, relative, serverText, t } from "../texts.js";
@@ -96,18 +96,18 @@ function Capacity({ statistics, nodes }) {
   const used = total - disks.reduce((sum, disk) => sum + disk.available, 0);
   const share = total ? used / total : 0;
   const kind = share >= 0.95 ? "bad" : share >= 0.85 ? "warn" : "";
-  return html`<section class="card stack tight"><h2>${t("capacity.title")}</h2>
+  return html`<${Card} kind="tight" title=${t("capacity.title")}>
     <p class="big">${statistics.dataAvail === null ? "–" : bytes(statistics.dataAvail)}</p>
     <p class="soft">${t("capacity.free")}</p>
     <${ProgressBar} value=${share} kind=${kind} label=${t("capacity.used", { share: percent(share) })} />
-    <p class="soft small-text">${t("capacity.used", { share: percent(share) })}</p></section>`;
+    <p class="soft small-text">${t("capacity.used", { share: percent(share) })}</p><//>`;
 }
 
 const Contents = ({ totalObjectBytes, totalObjectCount, bucketCount }) => html`
-  <section class="card stack tight"><h2>${t("contents.title")}</h2>
+  <${Card} kind="tight" title=${t("contents.title")}>
     <p class="big">${bytes(totalObjectBytes)}</p>
     <p class="soft">${t("contents.objects", { n: totalObjectCount })}</p>
-    <p><a href=${to("buckets")}>${t("contents.buckets", { n: bucketCount })}</a></p></section>`;
+    <p><a href=${to("buckets")}>${t("contents.buckets", { n: bucketCount })}</a></p><//>`;
 
 function Nodes({ nodes }) {
   return html`

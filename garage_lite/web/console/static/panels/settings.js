@@ -2,9 +2,8 @@
 import { read, request, useQuery } from "../api.js";
 import { DialogButton, Field } from "../parts/dialog.js";
 import { PageLinks, pageOf } from "../parts/page-links.js";
-import { QueryResult } from "../parts/status.js";
+import { Card, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
-import { toast } from "../parts/toasts.js";
 import { to } from "../router.js";
 import { chooseLanguage, currentLanguage, LANGUAGES, t } from "../texts.js";
 import { user } from "../user.js";
@@ -49,7 +48,7 @@ export function Panel({ parts, query }) {
   return html`
     <header class="stack"><${Title}>${t("shell.settings")}<//>
       <${PageLinks} pages=${PAGES} current=${page} link=${(name) => to("settings", name)} /></header>
-    <div key=${page} class="stack narrow">${PAGES[page].map((Card) => html`<${Card} />`)}</div>`;
+    <div key=${page} class="stack narrow">${PAGES[page].map((Part) => html`<${Part} />`)}</div>`;
 }
 
 function UserName() {
@@ -73,29 +72,26 @@ function Appearance() {
     chooseLanguage(event.target.value);
     location.reload();
   };
-  return html`<section class="card stack"><h2>${t("settings.look")}</h2><div class="grid">
+  return html`<${Card} title=${t("settings.look")}><div class="grid">
     <${Field} label=${t("settings.language")} name="language">${(attributes) => html`<select ...${attributes} value=${currentLanguage()} onChange=${switchLanguage}>
       ${Object.entries(LANGUAGES).map(([code, name]) => html`<option key=${code} value=${code} lang=${code} selected=${code === currentLanguage()}>${name}</option>`)}</select>`}<//>
     <${Field} label=${t("settings.theme")} name="theme">${(attributes) => html`<select ...${attributes} onChange=${chooseTheme}>
-      ${THEMES.map((each) => html`<option key=${each} value=${each} selected=${each === theme}>${t(`settings.theme_${each || "system"}`)}</option>`)}</select>`}<//></div></section>`;
+      ${THEMES.map((each) => html`<option key=${each} value=${each} selected=${each === theme}>${t(`settings.theme_${each || "system"}`)}</option>`)}</select>`}<//></div><//>`;
 }
 
 function Password() {
-  const submit = async ({ current, password }) => {
-    await request("/api/password", { body: { old: current, new: password } });
-    toast(t("settings.password_changed"));
-  };
+  const submit = ({ current, password }) => request("/api/password", { body: { old: current, new: password } });
   return html`<section class="card spread"><div class="grow"><h2>${t("settings.password")}</h2><p class="hint">${t("settings.password_hint")}</p></div>
-    <${DialogButton} label=${t("settings.password_change")} action=${t("save")} submit=${submit}>
+    <${DialogButton} label=${t("settings.password_change")} action=${t("save")} submit=${submit} success=${t("settings.password_changed")}>
       <${Field} label=${t("settings.password_old")} name="current" type="password" required autofocus autocomplete="current-password" />
       <${Field} label=${t("settings.password_new")} hint=${t("settings.password_rule")} name="password" type="password" required minlength="10" autocomplete="new-password" /><//></section>`;
 }
 
 function About() {
   const result = useQuery(() => read("GetNodeInfo", { node: "self" }), []);
-  return html`<section class="card stack"><h2>${t("about.title")}</h2>
+  return html`<${Card} title=${t("about.title")}>
     <${QueryResult} result=${result}>${({ success: { [Object.keys(result.data.success)[0]]: node } }) => html`<dl class="facts"><dt>${t("about.version")}</dt><dd>Garage Lite ${node.garageVersion.split("+lite.").pop()}</dd>
       <dt>${t("about.host")}</dt><dd>${node.hostname}</dd><dt>${t("nodes.id")}</dt><dd class="mono">${node.nodeId}</dd>
       <dt>${t("key.region")}</dt><dd>${node.connectionParameters.region}</dd></dl>`}<//>
-    <p><a href="/manual/" target="_blank">${t("shell.manual")}</a></p><p class="hint">${t("about.licence")}</p></section>`;
+    <p><a href="/manual/" target="_blank">${t("shell.manual")}</a></p><p class="hint">${t("about.licence")}</p><//>`;
 }

@@ -4,9 +4,10 @@ import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { NumberInput } from "../typed.js";
 import { html, useEffect, useRef, useState } from "../view.js";
+import { toast } from "./toasts.js";
 
-/** A modal dialog. `close()` is called however the user dismisses it. */
-export function Dialog({ title, close, wide, children }) {
+/** A modal dialog. `close()` is called however the user dismisses it. `done` adds a button that calls it. */
+export function Dialog({ title, close, done, wide, children }) {
   const element = useRef(null);
   useEffect(() => {
     const before = document.activeElement;
@@ -15,7 +16,8 @@ export function Dialog({ title, close, wide, children }) {
   }, []);
   return html`
     <dialog ref=${element} class=${wide ? "wide" : ""} aria-label=${title} onClose=${close}>
-      <div class="stack"><h2>${title}</h2>${children}</div>
+      <div class="stack"><h2>${title}</h2>${children}
+        ${done && html`<div class="actions"><button class="button primary" onClick=${done}>${t("done")}</button></div>`}</div>
     </dialog>`;
 }
 
@@ -31,17 +33,23 @@ export function DialogButton({ label, kind = "", disabled, ...form }) {
     ${open && html`<${FormDialog} title=${label} action=${label} ...${form} close=${() => setOpen(false)} />`}`;
 }
 
-/** After `submit(fields)`, the form waits for `reload()`, so that `done()` reveals current data. */
-export function Form({ close, submit, reload, done, action = t("save"), kind = "", danger, disabled, onInput, children }) {
+/** Return a handler for `onSubmit` that calls `submit(fields)` instead of leaving the page. */
+export const withFields = (submit) => (event) => {
+  event.preventDefault();
+  return submit(Object.fromEntries(new FormData(event.target)));
+};
+
+/** After `submit(fields)`, the form waits for `reload()`, shows the toast `success` and calls `done()`. */
+export function Form({ close, submit, reload, success, done, action = t("save"), kind = "", danger, disabled, onInput, children }) {
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
-  const sent = async (event) => {
-    event.preventDefault();
+  const sent = async (fields) => {
     setBusy(true);
     setError(null);
     try {
-      await submit(Object.fromEntries(new FormData(event.target)));
+      await submit(fields);
       await reload?.();
+      if (success) toast(success);
       done?.();
     } catch (failed) {
       setError(failed);
@@ -49,7 +57,7 @@ export function Form({ close, submit, reload, done, action = t("save"), kind = "
     setBusy(false);
   };
   return html`
-    <form class="stack ${kind}" onSubmit=${sent} onInput=${onInput}>
+    <form class="stack ${kind}" onSubmit=${withFields(sent)} onInput=${onInput}>
       ${children}
       ${error && html`<p class="error" role="alert">${errorText(error)}</p>`}
       <div class="actions">
@@ -75,3 +83,10 @@ export function Field({ label, hint, name, children, ...attributes }) {
       ${hint && html`<p class="hint" id=${described}>${hint}</p>`}
     </div>`;
 }
+
+/** The attributes of a field whose text the browser must not complete or correct. */
+export const VERBATIM = { autocomplete: "off", autocapitalize: "none", spellcheck: false };
+
+export const Check = ({ label, hint, strong, ...attributes }) => html`
+  <label class="check"><input type="checkbox" ...${attributes} />
+    <span>${strong ? html`<strong>${label}</strong>` : label}${hint && html`<br /><span class="hint">${hint}</span>`}</span></label>`;

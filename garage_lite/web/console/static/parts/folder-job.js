@@ -36,7 +36,7 @@ export function partiesText(parties) {
   return [...new Set(texts)].join(", ");
 }
 
-export const problemText = ({ reason, message }) => t(`browser.problem_${reason}`, { message });
+const problemText = ({ reason, message }) => t(`browser.problem_${reason}`, { message });
 
 /** The files that a job did not handle, or would not: each reason once, with examples. */
 export const Problems = ({ reasons, problems }) =>

@@ -2,6 +2,7 @@
 import { t } from "../texts.js";
 import { user } from "../user.js";
 import { html } from "../view.js";
+import { Check } from "./dialog.js";
 
 /** Return the field `permanentDelete` of a request, from the checkbox's value in a form. */
 export const permanentDeleteFrom = (value) => Boolean(value) || !user.extendedGrants;
@@ -14,7 +15,6 @@ export function PermanentDelete({ bucket, checked = false, anyLevel = false }) {
   const isForced = !anyLevel && !user.extendedGrants;
   const hasNoBin = bucket && bucket.versioning !== "Enabled";
   const hint = hasNoBin ? "no_bin" : isForced ? "old_node" : "hint";
-  return html`<label class="check">
-    <input type="checkbox" name="permanentDelete" defaultChecked=${checked || isForced} disabled=${isForced} />
-    <span>${t("permanent.allow")}<br /><span class="hint">${t(`permanent.${hint}`)}</span></span></label>`;
+  return html`<${Check} label=${t("permanent.allow")} hint=${t(`permanent.${hint}`)}
+    name="permanentDelete" defaultChecked=${checked || isForced} disabled=${isForced} />`;
 }

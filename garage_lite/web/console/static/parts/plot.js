@@ -6,7 +6,7 @@ const WIDTH = 600;
 const HEIGHT = 130;
 
 /** Return a round number at or above `most`, for the top of the scale. */
-export function ceiling(most) {
+function ceiling(most) {
   const unit = 10 ** Math.floor(Math.log10(most));
   return [1, 1.5, 2, 3, 5, 7.5, 10].map((step) => step * unit).find((step) => step >= most);
 }

@@ -1,7 +1,10 @@
-// Components that show status: notices, loading and error states, progress bars and tags.
+// Components that show status: cards, notices, loading and error states, progress bars and tags.
 import { errorText } from "../api.js";
 import { t } from "../texts.js";
 import { html } from "../view.js";
+
+export const Card = ({ title, hint, kind = "", children }) => html`<section class="card stack ${kind}">
+  ${hint ? html`<div><h2>${title}</h2><p class="hint">${hint}</p></div>` : html`<h2>${title}</h2>`}${children}</section>`;
 
 /** A notice. `kind` is "", "good", "warn" or "bad". Screen readers announce "bad" immediately. */
 export const Notice = ({ kind = "", action, children }) => html`

@@ -5,7 +5,7 @@ import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { PagedList } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
-import { QueryResult, Tag } from "../../parts/status.js";
+import { Card, QueryResult, Tag } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { toast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
@@ -50,11 +50,11 @@ export function Account({ name }) {
         }
         ${
           account.keys.length > 0 &&
-          html`<section class="card stack"><h2>${t("keys.title")}</h2>
+          html`<${Card} title=${t("keys.title")}>
             <${PagedList} items=${account.keys} textOf=${(key) => `${key.name} ${key.accessKeyId}`}>${(shown) => html`<ul class="names">${shown.map(
             (key) => html`
           <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`,
-          )}</ul>`}<//></section>`
+          )}</ul>`}<//><//>`
         }
         ${(!account.administrator || account.policy) && html`<${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} />`}
         <${Actions} key="actions" account=${account} reload=${result.reload} /></div>`}<//>`;
@@ -95,10 +95,9 @@ function Actions({ account, reload }) {
 
 export function Invitation({ account: { name, invitation, invitationExpires }, close }) {
   const url = invitation.public ? invitation.url : location.origin + invitation.path;
-  return html`<${Dialog} title=${t("people.link_title", { name: sanitizeName(name) })} close=${close}>
+  return html`<${Dialog} title=${t("people.link_title", { name: sanitizeName(name) })} close=${close} done=${close}>
     <p>${t("people.link_hint", { when: dateTime(invitationExpires) })}</p>
     <${Copyable} text=${url} label=${t("people.link")} />
     <div class="qr-frame"><${Qr} text=${url} /></div>
-    ${!invitation.public && html`<p class="hint">${t("people.link_local")}</p>`}
-    <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div><//>`;
+    ${!invitation.public && html`<p class="hint">${t("people.link_local")}</p>`}<//>`;
 }

@@ -1,6 +1,7 @@
 // The part of the share dialog that shows who can use a folder, and gives, changes and ends their access.
 import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
+import { withFields } from "../../parts/dialog.js";
 import { Choice, PagedList } from "../../parts/list.js";
 import { ErrorNotice, QueryResult } from "../../parts/status.js";
 import { to } from "../../router.js";
@@ -37,11 +38,7 @@ function People({ members, bucket, folder, reload, close }) {
     }
     setBusy(false);
   };
-  const submit = (event) => {
-    event.preventDefault();
-    const fields = Object.fromEntries(new FormData(event.target));
-    run(() => allow(fields.person, place, fields));
-  };
+  const submit = (fields) => run(() => allow(fields.person, place, fields));
   const buttons = (member) => html`<span class="row">
     <button class="button small" onClick=${() => setChanging(member)}>${t("people.change")}</button>
     <${AsyncButton} class="button small" run=${() => run(() => deny(member.name, place))}>
@@ -49,7 +46,7 @@ function People({ members, bucket, folder, reload, close }) {
   const offered = changing ? [changing] : members.filter(({ grants }) => !grants.some(isHere));
   return html`
     <${List} ...${{ members, bucket, folder, buttons }} />
-    <form class="stack" key=${changing?.name ?? offered.length} onSubmit=${submit}>
+    <form class="stack" key=${changing?.name ?? offered.length} onSubmit=${withFields(submit)}>
       ${
         offered.length > 0 &&
         html`<${Choice} label=${t("people.person")} name="person" required

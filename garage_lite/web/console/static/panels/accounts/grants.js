@@ -1,10 +1,10 @@
 // The buckets and folders that a member was given, and the space for the member's own buckets.
 import { read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { DialogButton, Field, FormDialog } from "../../parts/dialog.js";
+import { Check, DialogButton, Field, FormDialog } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { PagedList, readAll } from "../../parts/list.js";
-import { QueryResult } from "../../parts/status.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
@@ -18,7 +18,7 @@ const LABELS = { bucket: "keys.grant_bucket", folder: "people.folder" };
 export function Grants({ account: { name, grants }, reload }) {
   const [adding, setAdding] = useState(false);
   const remove = (grant) => reloadAfter(deny(name, grant), reload, t("saved"));
-  return html`<section class="card stack"><div><h2>${t("people.grants")}</h2><p class="hint">${t("people.grants_hint")}</p></div>
+  return html`<${Card} title=${t("people.grants")} hint=${t("people.grants_hint")}>
     ${
       grants.length
         ? html`<${PagedList} items=${grants} textOf=${placeOf}>${(shown) => html`<ul class="names">${shown.map(
@@ -30,7 +30,7 @@ export function Grants({ account: { name, grants }, reload }) {
         : html`<p class="soft">${t("people.nothing")}</p>`
     }
     <div class="actions"><button class="button primary" onClick=${() => setAdding(true)}>${t("people.allow")}</button></div>
-    ${adding && html`<${NewGrant} name=${name} close=${() => setAdding(false)} reload=${reload} />`}</section>`;
+    ${adding && html`<${NewGrant} name=${name} close=${() => setAdding(false)} reload=${reload} />`}<//>`;
 }
 
 function NewGrant({ name, ...form }) {
@@ -66,7 +66,7 @@ export function Quota({ account, update }) {
   return html`<section class="card spread"><div class="grow"><h2>${t("people.own")}</h2>
       <p class="hint">${t(createBucket ? "people.creates" : "people.creates_not")} ${quota !== null && quotaText(account)}</p></div>
     <${DialogButton} label=${t("people.set_quota")} title=${t("people.own")} action=${t("save")} submit=${submit}>
-      <label class="check"><input type="checkbox" name="creates" defaultChecked=${createBucket} /><span>${t("people.creates")}</span></label>
+      <${Check} label=${t("people.creates")} name="creates" defaultChecked=${createBucket} />
       <${Field} label=${t("people.quota")} hint=${t("people.quota_hint")} name="size" type="number" min="0" max="1000000" step="any"
         placeholder=${t("buckets.unlimited")} defaultValue=${quota === null ? "" : toGigabytes(quota)} /><//></section>`;
 }
@@ -78,7 +78,7 @@ export function BucketIdentities({ bucket: { accounts = [], identityKeys = [] } 
     ...accounts.map(({ name, folders }) => ({ href: to("accounts", name), name, text: folders.map(folderName).join(", ") })),
     ...identityKeys.map(({ accessKeyId, name }) => ({ href: to("keys", accessKeyId), name, text: t("people.policy") })),
   ];
-  return rows.length > 0 && html`<section class="card stack"><h2>${t("people.in_bucket")}</h2>
+  return rows.length > 0 && html`<${Card} title=${t("people.in_bucket")}>
     <${PagedList} items=${rows} textOf=${({ name }) => name}>${(shown) => html`<ul class="names">${shown.map(({ href, name, text }) => html`
-      <li key=${href}><a href=${href}>${sanitizeName(name)}</a><span class="soft">${text}</span></li>`)}</ul>`}<//></section>`;
+      <li key=${href}><a href=${href}>${sanitizeName(name)}</a><span class="soft">${text}</span></li>`)}</ul>`}<//><//>`;
 }

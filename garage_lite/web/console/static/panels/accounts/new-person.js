@@ -1,6 +1,6 @@
 // The dialog that adds a person, by default with a private space.
 import { change } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Check, Field, FormDialog, VERBATIM } from "../../parts/dialog.js";
 import { fromGigabytes } from "../../parts/gigabytes.js";
 import { PermanentDelete, permanentDeleteFrom } from "../../parts/permanent-delete.js";
 import { t } from "../../texts.js";
@@ -30,9 +30,9 @@ export function NewPerson({ close, done }) {
     }
     done(await change("CreateAccount", fields, {}, password));
   };
-  const check = (name, checked, set, text) => html`<label class="check">
-    <input type="checkbox" name=${name} checked=${checked} onChange=${(event) => set(event.target.checked)} />
-    <span>${t(text)}<br /><span class="hint">${t(`${text}_hint`)}</span></span></label>`;
+  const check = (name, checked, set, text) =>
+    html`<${Check} label=${t(text)} hint=${t(`${text}_hint`)}
+    name=${name} checked=${checked} onChange=${(event) => set(event.target.checked)} />`;
   return html`<${FormDialog} title=${t("people.create")} action=${t("create")} close=${close} submit=${submit}>
     <${Field} label=${t("welcome.name")} hint=${t("people.name_hint")} name="person" required autofocus
       autocomplete="off" onInput=${(event) => setPerson(event.target.value)} />
@@ -41,8 +41,8 @@ export function NewPerson({ close, done }) {
     ${
       !administrator &&
       hasSpace &&
-      html`<${Field} label=${t("keys.grant_bucket")} name="space" required autocapitalize="none" autocomplete="off"
-        spellcheck=${false} value=${typedBucket ?? (person && suggestedBucket(person))}
+      html`<${Field} label=${t("keys.grant_bucket")} name="space" required
+        ...${VERBATIM} value=${typedBucket ?? (person && suggestedBucket(person))}
         onInput=${(event) => setTypedBucket(event.target.value)} />
       <${Field} label=${t("people.quota")} name="size" type="number" min="0" max="1000000" step="any"
         placeholder=${t("buckets.unlimited")} />

@@ -2,6 +2,7 @@
 import { change } from "../../api.js";
 import { Icon } from "../../parts/icon.js";
 import { PagedList } from "../../parts/list.js";
+import { Card } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { bucketName } from "../../typed.js";
@@ -22,9 +23,9 @@ export function Aliases({ bucket, reload }) {
         disabled=${names.length < 2} onClick=${() => set("RemoveBucketAlias", name)}><${Icon} name="close" /></button></li>`
     : html`<li key=${`${key}/${name}`}><span>${name}</span><span class="soft small-text">${t("names.own", { key })}</span></li>`;
   return html`
-    <section class="card stack"><div><h2>${t("names.title")}</h2><p class="hint">${t("names.hint")}</p></div>
+    <${Card} title=${t("names.title")} hint=${t("names.hint")}>
       <${PagedList} items=${names} textOf=${({ name, key = "" }) => `${name} ${key}`}>${(shown) => html`<ul class="names">${shown.map(row)}</ul>`}<//>
       <form class="with-button" onSubmit=${add}><input name="alias" required aria-label=${t("names.new")} placeholder=${t("names.new")} autocapitalize="none" autocomplete="off" />
         <button class="button">${t("add")}</button></form>
-    </section>`;
+    <//>`;
 }

@@ -1,5 +1,6 @@
 // The switches that make a bucket behave as it did in MinIO or Garage.
 import { change } from "../../api.js";
+import { Card } from "../../parts/status.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
 import { Switch } from "./policy.js";
@@ -10,8 +11,8 @@ export function Compatibility({ bucket, reload }) {
     await reload();
   };
   return html`
-    <section class="card stack"><div><h2>${t("policy.compatibility")}</h2><p class="hint">${t("policy.compatibility_hint")}</p></div>
+    <${Card} title=${t("policy.compatibility")} hint=${t("policy.compatibility_hint")}>
       <${Switch} name="slashes" checked=${Boolean(bucket.ignoreLeadingSlash)} set=${set("ignoreLeadingSlash")} />
       <${Switch} name="anonymous" checked=${Boolean(bucket.anonymousPolicy)} set=${set("anonymousPolicy")} />
-    </section>`;
+    <//>`;
 }

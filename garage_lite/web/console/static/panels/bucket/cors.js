@@ -1,6 +1,6 @@
 // A bucket's CORS rules, as presets: no origins, all origins, or a list of origins.
 import { change } from "../../api.js";
-import { Field } from "../../parts/dialog.js";
+import { Field, withFields } from "../../parts/dialog.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -17,7 +17,7 @@ const ANY = [["https://*", "http://*"], ["*"]].map((origins) => ({
 const isOneOfAny = (found) => ANY.some((each) => Object.keys(each).every((name) => `${each[name]}` === `${found[name]}`));
 
 /** Return the preset that matches the rules: "off", "read", "mine", "any", or "own" for custom rules. */
-export function presetOf(rules) {
+function presetOf(rules) {
   if (!rules?.length) return "off";
   const [{ AllowedOrigin: origins, AllowedMethod: methods }] = rules;
   if (rules.every(isOneOfAny)) return "any";
@@ -29,14 +29,13 @@ export function presetOf(rules) {
 export function Cors({ bucket, reload }) {
   const now = presetOf(bucket.corsRules);
   const [preset, setPreset] = useState(now);
-  const submit = (event) => {
-    event.preventDefault();
-    const origins = (new FormData(event.target).get("origins") ?? "").split(/[\s,]+/).filter(Boolean);
+  const submit = (fields) => {
+    const origins = (fields.origins ?? "").split(/[\s,]+/).filter(Boolean);
     const corsRules = { off: [], read: [rule(["*"], ["GET", "HEAD"])], mine: [rule(origins, METHODS)], any: ANY }[preset];
     return reloadAfter(change("UpdateBucket", { corsRules }, { id: bucket.id }), reload, t("saved"));
   };
   return html`
-    <section class="card"><form class="stack" onSubmit=${submit}>
+    <section class="card"><form class="stack" onSubmit=${withFields(submit)}>
       <div><h2>${t("cors.title")}</h2><p class="hint">${t("cors.hint")}</p></div>
       <fieldset class="stack tight"><legend class="hidden-text">${t("cors.title")}</legend>
         ${["off", "read", "mine", "any", ...(now === "own" ? ["own"] : [])].map((each) => html`

@@ -1,6 +1,6 @@
 // The dialog that creates a bucket with a bin.
 import { change } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, VERBATIM } from "../../parts/dialog.js";
 import { go } from "../../router.js";
 import { t } from "../../texts.js";
 import { bucketName } from "../../typed.js";
@@ -14,7 +14,7 @@ export function Create({ close }) {
   return html`
     <${FormDialog} title=${t("buckets.create")} action=${t("create")} close=${close} submit=${submit}>
       <${Field} label=${t("buckets.name")} hint=${t("buckets.name_hint")} name="name" required autofocus
-        autocapitalize="none" autocomplete="off" spellcheck=${false} />
+        ...${VERBATIM} />
       <p class="hint">${t("buckets.with_bin")}</p>
     <//>`;
 }

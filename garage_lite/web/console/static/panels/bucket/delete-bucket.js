@@ -1,6 +1,7 @@
 // Deletes an empty bucket after the user has confirmed by typing its name.
 import { change } from "../../api.js";
 import { DialogButton, Field, Password } from "../../parts/dialog.js";
+import { Card } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { go } from "../../router.js";
 import { bytes, t } from "../../texts.js";
@@ -30,9 +31,9 @@ export function DeleteBucket({ bucket }) {
     go("buckets");
   };
   return html`
-    <section class="card stack"><div><h2>${t("remove.title")}</h2>
-      <p class="hint">${hint(bucket)}</p></div>
-      <div class="actions"><${DialogButton} label=${t("remove.title")} kind="danger" disabled=${bucket.objects > 0} title=${t("remove.sure", { name })} action=${t("delete")} danger submit=${submit}>
+    <${Card} title=${t("remove.title")} hint=${hint(bucket)}>
+      <div class="actions"><${DialogButton} label=${t("remove.title")} kind="danger" disabled=${bucket.objects > 0}
+        title=${t("remove.sure", { name })} action=${t("delete")} danger submit=${submit}>
         <${NameField} bucket=${bucket} /><${Password} autofocus=${false} /><//></div>
-    </section>`;
+    <//>`;
 }

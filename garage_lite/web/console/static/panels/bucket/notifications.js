@@ -1,8 +1,8 @@
 // A bucket's rules for event notifications. Their targets are defined in the settings panel.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
-import { QueryResult } from "../../parts/status.js";
+import { Check, Field, FormDialog } from "../../parts/dialog.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { t } from "../../texts.js";
@@ -25,7 +25,7 @@ export function Notifications({ bucket }) {
     await change("AddNotificationRule", { bucketId, events, target: fields.destination, prefix: fields.prefix, suffix: fields.suffix });
   };
   const remove = (id) => reloadAfter(change("RemoveNotificationRule", { bucketId, id }), result.reload, t("saved"));
-  return html`<section class="card stack"><div><h2>${t("notify.title")}</h2><p class="hint">${t("notify.hint")}</p></div>
+  return html`<${Card} title=${t("notify.title")} hint=${t("notify.hint")}>
     <${QueryResult} result=${result}>${([rules, targets]) => html`
       ${rules.length > 0 && html`<ul class="names">${rules.map((rule) => html`<li key=${rule.id}>
         <span><strong>${rule.target}</strong> <span class="mono">${rule.prefix}*${rule.suffix}</span><br />
@@ -37,7 +37,7 @@ export function Notifications({ bucket }) {
         <${Field} label=${t("notify.target")} name="destination">${(attributes) => html`<select ...${attributes}>
           ${targets.map(({ name }) => html`<option key=${name} value=${name}>${name}</option>`)}</select>`}<//>
         <fieldset class="stack tight"><legend>${t("notify.events")}</legend>${Object.keys(EVENTS).map((name) => html`
-          <label key=${name} class="check"><input type="checkbox" name=${name} defaultChecked /><span>${t(`notify.${name}`)}</span></label>`)}</fieldset>
+          <${Check} key=${name} label=${t(`notify.${name}`)} name=${name} defaultChecked />`)}</fieldset>
         <${Field} label=${t("notify.prefix")} name="prefix" autocomplete="off" placeholder="photos/" />
-        <${Field} label=${t("notify.suffix")} name="suffix" autocomplete="off" placeholder=".jpg" /><//>`}`}<//></section>`;
+        <${Field} label=${t("notify.suffix")} name="suffix" autocomplete="off" placeholder=".jpg" /><//>`}`}<//><//>`;
 }

@@ -1,8 +1,9 @@
 // A bucket's Object Lock: enabling it, the default retention of new versions, and the maximum.
 import { change } from "../../api.js";
-import { DialogButton, Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Check, DialogButton, Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Choice } from "../../parts/list.js";
 import { Options } from "../../parts/options.js";
-import { Notice } from "../../parts/status.js";
+import { Card, Notice } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -28,7 +29,7 @@ export function ModeChoice({ mode, setMode, modes = MODES }) {
   return html`<${Options} legend=${t("lock.mode")} name="mode" options=${options} value=${mode} setValue=${setMode} />
     ${mode === "COMPLIANCE" && html`
       <${Notice} kind="warn">${t("lock.compliance_warning")}<//>
-      <label class="check"><input type="checkbox" required /><span>${t("lock.compliance_confirm")}</span></label>`}`;
+      <${Check} label=${t("lock.compliance_confirm")} required />`}`;
 }
 
 export function ObjectLock({ bucket, reload }) {
@@ -41,7 +42,7 @@ export function ObjectLock({ bucket, reload }) {
     await change("SetBucketObjectLock", { bucketId: bucket.id, ...wanted }, undefined, password);
   };
   return html`
-    <section class="card stack"><div><h2>${t("lock.title")}</h2><p class="hint">${t("lock.hint")}</p></div>
+    <${Card} title=${t("lock.title")} hint=${t("lock.hint")}>
       <p>${describe(bucket)}</p>
       ${bucket.formerVaultPeriods?.map(({ days, until }) => html`<p key=${until}>${t("lock.former", { n: days, date: dateTime(until) })}</p>`)}
       <p>${describeMaximum(bucket)}</p>
@@ -50,7 +51,7 @@ export function ObjectLock({ bucket, reload }) {
           <${Field} label=${t("lock.max_label")} hint=${t("lock.max_hint")} name="days" type="number" min="1" step="1" autofocus
             defaultValue=${bucket.maxRetentionDays} /><//></div>
       ${editing && html`<${LockDialog} lock=${lock} vault=${bucket.vault} close=${() => setEditing(false)} submit=${submit} reload=${reload} />`}
-    </section>`;
+    <//>`;
 }
 
 function LockDialog({ lock, vault, ...form }) {
@@ -63,9 +64,8 @@ function LockDialog({ lock, vault, ...form }) {
       <${ModeChoice} mode=${mode} setMode=${setMode} modes=${[...MODES, "NONE"]} />
       ${mode !== "NONE" && html`<div class="grid">
         <${Field} label=${t("lock.period")} name="count" type="number" min="1" step="1" required defaultValue=${before?.years ?? before?.days ?? 30} />
-        <${Field} label=${t("lock.unit")} name="unit">${(attributes) => html`
-          <select ...${attributes} value=${unit} onChange=${(event) => setUnit(event.target.value)}>
-            ${["days", "years"].map((each) => html`<option key=${each} value=${each}>${t(`lock.${each}`)}</option>`)}</select>`}<//>
+        <${Choice} label=${t("lock.unit")} name="unit" value=${unit} setValue=${setUnit}
+          options=${["days", "years"].map((value) => ({ value, text: t(`lock.${value}`) }))} />
       </div>`}<${Password} autofocus=${false} />
     <//>`;
 }

@@ -1,7 +1,7 @@
 // A bucket's policy, its public access block, and the switch for ACLs on objects.
 import { change, read, useQuery } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
-import { Notice, QueryResult } from "../../parts/status.js";
+import { Check, Field, FormDialog } from "../../parts/dialog.js";
+import { Card, Notice, QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -21,7 +21,7 @@ export function Policy({ bucket, reload }) {
     await Promise.all([reload(), result.reload()]);
   };
   return html`
-    <section class="card stack"><div><h2>${t("policy.title")}</h2><p class="hint">${t("policy.hint")}</p></div>
+    <${Card} title=${t("policy.title")} hint=${t("policy.hint")}>
       ${bucket.anonymousPolicy && html`<${Notice}>${t("policy.only_anonymous")}<//>`}
       <${QueryResult} result=${result}>${(text) => text
         ? html`<pre tabindex="0" role="region" aria-label=${t("policy.title")}>${text}</pre>` : html`<p>${t("policy.none")}</p>`}<//>
@@ -30,7 +30,7 @@ export function Policy({ bucket, reload }) {
       ${original !== null && html`<${FormDialog} title=${t("policy.edit")} wide close=${() => setOriginal(null)} submit=${submit}>
         <${Field} label=${t("policy.text")} hint=${t("policy.text_hint")} name="policy">${(attributes) => html`
           <textarea ...${attributes} class="mono" rows="16" spellcheck=${false} autocapitalize="none" defaultValue=${original} />`}<//><//>`}
-    </section>`;
+    <//>`;
 }
 
 export function PublicAccess({ bucket, reload }) {
@@ -42,11 +42,11 @@ export function PublicAccess({ bucket, reload }) {
     await reload();
   };
   return html`
-    <section class="card stack"><h2>${t("policy.public")}</h2>
+    <${Card} title=${t("policy.public")}>
       <${Switch} name="block" checked=${isBlocked} set=${set("SetBucketPublicAccessBlock")} />
       ${blocked.length > 0 && !isBlocked && html`<${Notice}>${t("policy.partly_blocked", { names: blocked.join(", ") })}<//>`}
       <${Switch} name="acls" checked=${hasAcls} set=${set("SetBucketObjectAcls")} />
-    </section>`;
+    <//>`;
 }
 
 /** A checkbox that saves at once. It shows the wanted state until the server has responded. */
@@ -57,6 +57,6 @@ export function Switch({ name, checked, set }) {
     await withToast(() => set(target.checked), t("saved"));
     setWanted(null);
   };
-  return html`<label class="check"><input type="checkbox" checked=${wanted ?? checked} onChange=${toggle} />
-    <span><strong>${t(`policy.${name}`)}</strong><br /><span class="hint">${t(`policy.${name}_hint`)}</span></span></label>`;
+  return html`<${Check} strong label=${t(`policy.${name}`)} hint=${t(`policy.${name}_hint`)}
+    checked=${wanted ?? checked} onChange=${toggle} />`;
 }

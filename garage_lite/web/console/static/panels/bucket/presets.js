@@ -1,11 +1,11 @@
 // The access presets of a bucket: keys that are limited to a prefix, and the vault.
 import { change } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Check, Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { NewKey, describePolicyAccess, describePreset } from "../../parts/key.js";
 import { Choice } from "../../parts/list.js";
 import { PermanentDelete } from "../../parts/permanent-delete.js";
-import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { Card, Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
@@ -39,7 +39,7 @@ export function Presets({ bucket, keys, reload }) {
     change("RemoveBucketKeyPreset", { bucketId: bucket.id, accessKeyId: removing.accessKeyId, prefix: removing.prefix });
   const named = bucket.globalAliases.length > 0;
   return html`
-    <section class="card stack"><div><h2>${t("presets.title")}</h2><p class="hint">${t(named ? "presets.hint" : "presets.needs_name")}</p></div>
+    <${Card} title=${t("presets.title")} hint=${t(named ? "presets.hint" : "presets.needs_name")}>
       ${grants.length > 0 && html`<ul class="names">${grants.map((grant) => html`<li key=${`${grant.accessKeyId} ${grant.prefix}`}>
         <span><a href=${to("keys", grant.accessKeyId)}>${sanitizeName(grant.name)}</a> ${describePreset(grant)}
           ${isExtended(grant) && html` <${Tag} kind="warn">${t("presets.extended")}<//>`}</span>
@@ -55,7 +55,7 @@ export function Presets({ bucket, keys, reload }) {
       ${removing && html`<${FormDialog} title=${t("presets.remove", { name: sanitizeName(removing.name) })} action=${t("remove")} danger
         close=${() => setRemoving(null)} submit=${remove} reload=${reload}><p>${t("presets.remove_hint")}</p><//>`}
       ${made && !Form && html`<${NewKey} made=${made} bucket=${nameOf(bucket)} close=${() => setMade(null)} />`}
-    </section>`;
+    <//>`;
 }
 
 /** Warn about the keys that have permissions on a vault and are not vault keys. `chosen` is about to become one. */
@@ -88,10 +88,9 @@ function PrefixDialog({ bucket, keys, close, done }) {
   };
   return html`
     <${FormDialog} title=${t("presets.prefix")} close=${close} submit=${submit}>
-      <${Field} label=${t("presets.folder")} hint=${t("presets.folder_hint")} name="prefix" placeholder="alice/" required autofocus
-        autocapitalize="none" autocomplete="off" spellcheck=${false} />
+      <${Field} label=${t("presets.folder")} hint=${t("presets.folder_hint")} name="prefix" placeholder="alice/" required autofocus ...${VERBATIM} />
       <${KeyChoice} keys=${keys} chosen=${chosen} setChosen=${setChosen} />
-      <label class="check"><input type="checkbox" name="write" onChange=${(event) => setWrites(event.target.checked)} /><span>${t("presets.write")}</span></label>
+      <${Check} label=${t("presets.write")} name="write" onChange=${(event) => setWrites(event.target.checked)} />
       ${writes && html`<${PermanentDelete} bucket=${bucket} anyLevel />`}
     <//>`;
 }

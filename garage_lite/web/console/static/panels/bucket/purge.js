@@ -1,16 +1,17 @@
 // Removes what a stolen key wrote after a given time: a preview, the password, then the progress.
 import { change } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Field, FormDialog, Password, withFields } from "../../parts/dialog.js";
 import { Choice } from "../../parts/list.js";
+import { Card } from "../../parts/status.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { Report, Tally, useBucketJob, withZone, zoneHint } from "./bucket-job.js";
 
 export function Purge({ bucket, reload }) {
   return bucket.versioning === "Enabled" && html`
-    <section class="card stack"><div><h2>${t("purge.title")}</h2><p class="hint">${t("purge.hint")}</p></div>
+    <${Card} title=${t("purge.title")} hint=${t("purge.hint")}>
       <${PurgeForm} bucketId=${bucket.id} reload=${reload} />
-    </section>`;
+    <//>`;
 }
 
 function PurgeForm({ bucketId, reload }) {
@@ -18,16 +19,13 @@ function PurgeForm({ bucketId, reload }) {
   const [confirming, setConfirming] = useState(false);
   const preview = (after, accessKeyId) =>
     attempt(async () => setStarted(await change("PreviewBucketPurge", { bucketId, after: new Date(after).toISOString(), accessKeyId })));
-  const submit = (event) => {
-    event.preventDefault();
-    preview(new FormData(event.target).get("purge-after"), null);
-  };
+  const submit = (fields) => preview(fields["purge-after"], null);
   const purge = ({ password }) =>
     change("PurgeBucketWrites", { bucketId, after: job.after, accessKeyId: job.accessKeyId }, undefined, password).then(setStarted);
   const previewed = job?.preview && job.state === "finished";
   const total = job && job.versions.objects + job.deleteMarkers.objects + job.uploads.objects;
   return html`
-    <form class="stack" onSubmit=${submit} onInput=${edited}>
+    <form class="stack" onSubmit=${withFields(submit)} onInput=${edited}>
       <${Field} label=${t("purge.after")} hint=${zoneHint()} name="purge-after" type="datetime-local" step="1" required />
       <div class="actions"><button class="button" disabled=${running}>${t("purge.preview")}</button></div>
     </form>

@@ -1,6 +1,6 @@
 // A bucket's quotas on size and object count.
 import { change } from "../../api.js";
-import { Field } from "../../parts/dialog.js";
+import { Field, withFields } from "../../parts/dialog.js";
 import { fromGigabytes, toGigabytes } from "../../parts/gigabytes.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
@@ -9,14 +9,12 @@ import { AccountQuota } from "./state.js";
 
 export function Quotas({ bucket, reload }) {
   const { maxSize, maxObjects } = bucket.quotas;
-  const submit = (event) => {
-    event.preventDefault();
-    const { size, objects } = Object.fromEntries(new FormData(event.target));
+  const submit = ({ size, objects }) => {
     const quotas = { maxSize: size ? fromGigabytes(size, maxSize) : null, maxObjects: objects ? Number(objects) : null };
     return reloadAfter(change("UpdateBucket", { quotas }, { id: bucket.id }), reload, t("saved"));
   };
   return html`
-    <section class="card"><form class="stack" onSubmit=${submit}>
+    <section class="card"><form class="stack" onSubmit=${withFields(submit)}>
       <div><h2>${t("quotas.title")}</h2><p class="hint">${t("quotas.hint")}</p></div>
       <${AccountQuota} bucket=${bucket} />
       <div class="grid">

@@ -1,7 +1,8 @@
 // Restores a bucket or a prefix to an earlier time: a preview, a confirmation, then the progress.
 import { change } from "../../api.js";
-import { Field, Form, Password } from "../../parts/dialog.js";
+import { Field, Form, Password, withFields } from "../../parts/dialog.js";
 import { Scope } from "../../parts/options.js";
+import { Card } from "../../parts/status.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 import { Report, Tally, useBucketJob, withZone, zoneHint } from "./bucket-job.js";
@@ -9,23 +10,19 @@ import { Report, Tally, useBucketJob, withZone, zoneHint } from "./bucket-job.js
 export function Restore({ bucket, reload }) {
   const refusal = bucket.versioning === "Suspended" ? t("rewind.suspended") : t("rewind.off");
   return html`
-    <section class="card stack"><div><h2>${t("rewind.title")}</h2><p class="hint">${t("rewind.hint")}</p></div>
+    <${Card} title=${t("rewind.title")} hint=${t("rewind.hint")}>
       ${bucket.versioning === "Enabled" ? html`<${RestoreForm} bucketId=${bucket.id} reload=${reload} />` : html`<p>${refusal}</p>`}
-    </section>`;
+    <//>`;
 }
 
 function RestoreForm({ bucketId, reload }) {
   const { job, running, problems, cancel, attempt, setStarted, edited } = useBucketJob("ListBucketRestores", "CancelBucketRestore", bucketId, reload);
   const start = async (to, prefix, confirm, password) =>
     setStarted(await change("RestoreBucket", { bucketId, to: new Date(to).toISOString(), prefix, confirm }, undefined, password));
-  const submit = (event) => {
-    event.preventDefault();
-    const fields = new FormData(event.target);
-    attempt(() => start(fields.get("rewind-to"), fields.get("prefix") ?? "", false));
-  };
+  const submit = (fields) => attempt(() => start(fields["rewind-to"], fields.prefix ?? "", false));
   const changes = job && job.restored.objects + job.deleted.objects;
   return html`
-    <form class="stack" onSubmit=${submit} onInput=${edited}>
+    <form class="stack" onSubmit=${withFields(submit)} onInput=${edited}>
       <${Field} label=${t("rewind.to")} hint=${zoneHint()} name="rewind-to" type="datetime-local" step="1" required />
       <${Scope} />
       <div class="actions"><button class="button" disabled=${running}>${t("rewind.preview")}</button></div>

@@ -3,7 +3,7 @@ import { request, useQuery } from "../../api.js";
 import { copy } from "../../parts/copy.js";
 import { FormDialog } from "../../parts/dialog.js";
 import { PagedList } from "../../parts/list.js";
-import { QueryResult, Tag } from "../../parts/status.js";
+import { Card, QueryResult, Tag } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -22,7 +22,7 @@ export function ShareLinks({ bucket, reload }) {
     toast(t("links.revoked"));
     await reload?.();
   };
-  return html`<section class="card stack"><div><h2>${t("links.title")}</h2><p class="hint">${t("links.hint")}</p></div>
+  return html`<${Card} title=${t("links.title")} hint=${t("links.hint")}>
     <${QueryResult} result=${result}>${(links) =>
       links.length === 0
         ? html`<p class="soft">${t("links.none")}</p>`
@@ -39,5 +39,5 @@ export function ShareLinks({ bucket, reload }) {
       revoking &&
       html`<${FormDialog} title=${t("links.revoke_title")} action=${t("links.revoke")} danger close=${() => setRevoking(null)} submit=${revoke}>
       <p class="share-name">${t("links.revoke_hint", { name: targetOf(revoking) })}</p><//>`
-    }</section>`;
+    }<//>`;
 }

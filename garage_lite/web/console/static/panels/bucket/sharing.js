@@ -2,7 +2,7 @@
 // access to a folder.
 import { change, request } from "../../api.js";
 import { Address } from "../../parts/address.js";
-import { Dialog, Field, Form } from "../../parts/dialog.js";
+import { Dialog, Field, Form, VERBATIM } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
 import { Notice } from "../../parts/status.js";
 import { to } from "../../router.js";
@@ -84,5 +84,5 @@ function Options({ kind, make, close }) {
     <${Field} label=${t("sharing.how_long")} name="hours">${(attributes) => html`
       <select ...${attributes} value=${hours} onChange=${(event) => setHours(Number(event.target.value))}>
         ${HOURS.map((each) => html`<option key=${each} value=${each}>${t(`sharing.hours_${each}`)}</option>`)}</select>`}<//>
-    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")} name="link-password" autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`;
+    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")} name="link-password" ...${VERBATIM} /><//>`;
 }

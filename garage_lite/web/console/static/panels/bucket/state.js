@@ -5,7 +5,7 @@ import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 
 /** Return "private", "public", or the only kind of route by which the bucket is partly open. */
-export function exposureOf({ publicRoutes: routes = [] }) {
+function exposureOf({ publicRoutes: routes = [] }) {
   if (routes.some((route) => ["policy", "acl", "website"].includes(route))) return "public";
   return routes.includes("objectAcls") ? "objectAcls" : (routes[0] ?? "private");
 }

@@ -1,7 +1,7 @@
 // Whether a bucket is public, by which routes, and the switch between public and private.
 import { change } from "../../api.js";
 import { FormDialog } from "../../parts/dialog.js";
-import { Notice } from "../../parts/status.js";
+import { Card, Notice } from "../../parts/status.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -23,7 +23,7 @@ export function Visibility({ bucket, reload }) {
   const submit = () => change("SetBucketPublic", { bucketId: bucket.id, enabled: wanted === "public" });
   const closing = [...new Set([...routes, ...(bucket.blockedRoutes ?? [])].map((route) => (route === "network" ? "policy" : route)))];
   return html`
-    <section class="card stack"><h2>${t("exposure.title")}</h2>
+    <${Card} title=${t("exposure.title")}>
       ${routes.length ? html`<ul class="names">${routes.map((route) => html`<li key=${route}>${describe(route, bucket)}</li>`)}</ul>`
         : html`<p>${t("exposure.private")}</p>`}
       ${isBlocked && html`<${Notice}>${t("exposure.blocked")}<//>`}
@@ -35,5 +35,5 @@ export function Visibility({ bucket, reload }) {
         ${wanted === "public" ? html`<p>${t("exposure.opening")}</p>` : html`
           <ul class="names">${closing.map((route) => html`<li key=${route}>${t(`exposure.close_${route}`)}</li>`)}</ul>
           <p class="hint">${t("exposure.closing")}</p>`}<//>`}
-    </section>`;
+    <//>`;
 }

@@ -1,7 +1,7 @@
 // A bucket's website settings: whether it is enabled, its documents and its addresses.
 import { change, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field } from "../../parts/dialog.js";
+import { Check, Field, withFields } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { to } from "../../router.js";
@@ -17,9 +17,7 @@ export function Tab({ bucket, reload }) {
   const config = bucket.websiteConfig ?? {};
   const wasSinglePage = config.singlePage ?? false;
   const otherRules = (config.routingRules?.length ?? 0) - Number(wasSinglePage);
-  const submit = async (event) => {
-    event.preventDefault();
-    const fields = Object.fromEntries(new FormData(event.target));
+  const submit = async (fields) => {
     const websiteAccess = on
       ? { enabled: true, indexDocument: fields.index || "index.html", errorDocument: fields.error || null }
       : { enabled: false };
@@ -40,15 +38,15 @@ export function Tab({ bucket, reload }) {
     await reloadAfter(save(), reload, t("saved"));
   };
   return html`
-    <form class="card stack narrow" onSubmit=${submit}>
-      <label class="check"><input type="checkbox" checked=${on} onChange=${(event) => setOn(event.target.checked)} />
-        <span><strong>${t("website.show")}</strong><br /><span class="hint">${t("website.show_hint")}</span></span></label>
+    <form class="card stack narrow" onSubmit=${withFields(submit)}>
+      <${Check} strong label=${t("website.show")} hint=${t("website.show_hint")}
+        checked=${on} onChange=${(event) => setOn(event.target.checked)} />
       ${on && html`
         <${Notice} kind="warn">${t("website.public")}<//>
         <${Field} label=${t("website.index")} hint=${t("website.index_hint")} name="index" defaultValue=${config.indexDocument ?? "index.html"} required />
         <${Field} label=${t("website.error")} hint=${t("website.error_hint")} name="error" defaultValue=${config.errorDocument ?? ""} placeholder="404.html" />
-        <label class="check"><input type="checkbox" name="singlePage" key=${wasSinglePage} defaultChecked=${wasSinglePage} />
-          <span>${t("website.single_page")}<br /><span class="hint">${t("website.single_page_hint")}</span></span></label>
+        <${Check} label=${t("website.single_page")} hint=${t("website.single_page_hint")}
+          name="singlePage" key=${wasSinglePage} defaultChecked=${wasSinglePage} />
         <${Field} label=${t("website.cache")} hint=${t("website.cache_hint")} name="cache" type="number" min="0" max="86400"
           defaultValue=${bucket.websiteCacheSeconds ?? (bucket.websiteAccess ? 0 : SUGGESTED_CACHE_SECONDS)} />`}
       ${otherRules > 0 && html`<p class="hint">${t("website.rules", { n: otherRules })}</p>`}

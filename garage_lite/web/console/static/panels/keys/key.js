@@ -1,11 +1,11 @@
 // The page of one access key: its connection settings, permissions, renaming and deletion.
 import { change, read, request, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
-import { DialogButton, Field, FormDialog } from "../../parts/dialog.js";
+import { Check, DialogButton, Field, FormDialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
 import { PagedList, sortedBy } from "../../parts/list.js";
-import { QueryResult } from "../../parts/status.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { go, to } from "../../router.js";
@@ -34,15 +34,14 @@ export function Key({ id }) {
     <${QueryResult} result=${result}>${(key) => html`
       <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div class="row">${expiry(key)}
         <button class="button danger" onClick=${() => setDialog("lost")}>${t("devices.lost")}</button></div></header>
-      <section class="card stack narrow"><h2>${t("key.facts")}</h2><${isDrive(key) ? Drive : Details} made=${key} /></section>
+      <${Card} kind="narrow" title=${t("key.facts")}><${isDrive(key) ? Drive : Details} made=${key} /><//>
       <${LastUse} id=${id} />
       <${Applications} accessKey=${key} />
-      <section class="card stack narrow"><h2>${t("key.rights")}</h2>
+      <${Card} kind="narrow" title=${t("key.rights")}>
         ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
         <${Places} accessKey=${key} />
-        ${!key.account && html`<label class="check"><input type="checkbox" checked=${key.permissions.createBucket}
-          onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />
-          <span>${t("key.create_buckets")}</span></label>`}</section>
+        ${!key.account && html`<${Check} label=${t("key.create_buckets")} checked=${key.permissions.createBucket}
+          onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />`}<//>
       <${IdentityPolicy} holder=${key} hint=${t(key.account ? "people.policy_narrows" : "people.policy_hint")} update=${set} />
       <div class="row"><${DialogButton} label=${t("key.rename")} action=${t("save")} submit=${set}>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>

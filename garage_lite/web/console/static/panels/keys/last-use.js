@@ -1,6 +1,6 @@
 // When and from where an access key was last used. It loads apart from the rest of the key's page.
 import { read, useQuery } from "../../api.js";
-import { Notice, QueryResult } from "../../parts/status.js";
+import { Card, Notice, QueryResult } from "../../parts/status.js";
 import { dateTime, t } from "../../texts.js";
 import { html } from "../../view.js";
 
@@ -18,6 +18,6 @@ export function LastUse({ id }) {
     <p>${describe(lastUse)}</p>
     ${length > 0 && html`<${Notice} kind="warn">${t("keys.use_unanswered", { n: length })}<//>`}`;
   return html`
-    <section class="card stack narrow"><h2>${t("keys.use")}</h2>
-      <${QueryResult} result=${result}>${content}<//></section>`;
+    <${Card} kind="narrow" title=${t("keys.use")}>
+      <${QueryResult} result=${result}>${content}<//><//>`;
 }

@@ -41,9 +41,8 @@ export function Tokens() {
         <fieldset class="stack tight"><legend>${t("tokens.scope")}</legend>${Object.keys(SCOPES).map((scope, at) => html`
           <label key=${scope} class="check"><input type="radio" name="scope" value=${scope} defaultChecked=${at === 0} /><span>${t(`tokens.${scope}`)}</span></label>`)}</fieldset>
         <${Expires} /><${Password} /><//>`}
-      ${made && html`<${Dialog} title=${t("tokens.made", { name: made.name })} close=${() => setMade(null)}>
-        <p>${t("tokens.once")}</p><${Copyable} text=${made.secretToken} label=${t("tokens.token")} />
-        <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
+      ${made && html`<${Dialog} title=${t("tokens.made", { name: made.name })} close=${() => setMade(null)} done=${() => setMade(null)}>
+        <p>${t("tokens.once")}</p><${Copyable} text=${made.secretToken} label=${t("tokens.token")} /><//>`}
       ${deleting && html`<${FormDialog} title=${t("tokens.delete", { name: deleting.name })} action=${t("delete")} danger close=${() => setDeleting(null)} submit=${remove} reload=${result.reload}>
         <p>${t("tokens.delete_hint")}</p><//>`}
     </section>`;

@@ -1,7 +1,7 @@
 // Connects to an offline node at the address that it has now.
 import { change } from "../../api.js";
 import { nodeName } from "../../cluster.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Field, FormDialog, VERBATIM } from "../../parts/dialog.js";
 import { toast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
@@ -24,6 +24,5 @@ export function NewAddress({ node, ...form }) {
   };
   return html`
     <${FormDialog} title=${t("rescue.address_title", { name })} action=${t("rescue.address_connect")} submit=${submit} ...${form}>
-      <${Field} label=${t("rescue.address_field")} hint=${t("rescue.address_hint")} name="address" required autofocus
-        autocomplete="off" autocapitalize="none" spellcheck="false" /><//>`;
+      <${Field} label=${t("rescue.address_field")} hint=${t("rescue.address_hint")} name="address" required autofocus ...${VERBATIM} /><//>`;
 }

@@ -2,7 +2,7 @@
 // one confirmation, and then offers to add a replacement. If some of them may well be on, it offers
 // to connect to those instead.
 import { change, read, useQuery } from "../../api.js";
-import { FormDialog, Password } from "../../parts/dialog.js";
+import { Check, FormDialog, Password } from "../../parts/dialog.js";
 import { Health } from "../../parts/problems.js";
 import { Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
@@ -45,7 +45,7 @@ function Reconnect({ plan, choose, reload }) {
       <p>${t("gone.relay_step_enter")}</p>
       <div class="row">${plan.mayBeOn.map((node) => html`<button key=${node.id} class="button" onClick=${() => setDialog(node)}>${t("rescue.address_title", node)}</button>`)}</div></section>
     <p>${t("gone.relay_split")}</p>
-    <label class="check"><input type="checkbox" checked=${confirmed === others.names} onChange=${(event) => setConfirmed(event.target.checked && others.names)} /><span>${t("gone.relay_confirm", others)}</span></label>
+    <${Check} label=${t("gone.relay_confirm", others)} checked=${confirmed === others.names} onChange=${(event) => setConfirmed(event.target.checked && others.names)} />
     ${confirmed === others.names && html`<${Options} plan=${plan} choose=${choose} />`}
     ${dialog === "test" ? html`<${ReachabilityDialog} close=${close} />`
       : dialog && html`<${NewAddress} node=${{ id: dialog.id, hostname: dialog.name }} close=${close} reload=${reload} />`}`;

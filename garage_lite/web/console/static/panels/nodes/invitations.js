@@ -31,7 +31,7 @@ export function Invitations() {
         <span class="soft">${t("invite.until", { when: dateTime(one.expiration) })}</span>
         <button class="button small" onClick=${() => revoke(one.id)}>${t("invite.revoke")}</button></li>`)}</ul></section>`}
     <${Nearby} />
-    ${made && html`<${Dialog} title=${t("invite.button")} close=${() => setMade(null)}>
+    ${made && html`<${Dialog} title=${t("invite.button")} close=${() => setMade(null)} done=${() => setMade(null)}>
       ${SCOPE_WARNINGS[made.addressScope] && html`<${Notice} kind="warn"
         action=${html`<button class="button small" onClick=${() => { setMade(null); setChecking(true); }}>${t("reach.button")}</button>`}>
         ${t(SCOPE_WARNINGS[made.addressScope], { addresses: made.addresses.join(", ") })} ${t("network.open_first")}<//>`}
@@ -39,8 +39,7 @@ export function Invitations() {
       <p>${t("invite.hint", { choice: t("cluster.join") })}</p><${Copyable} text=${made.joinString} label=${t("invite.copy")} />
       <${SecondNodeWarning} />
       <div class="qr-frame"><${Qr} text=${made.joinString} /></div>
-      <p class="soft">${t("invite.until", { when: dateTime(made.expiration * 1000) })}</p>
-      <div class="actions"><button class="button primary" onClick=${() => setMade(null)}>${t("done")}</button></div><//>`}
+      <p class="soft">${t("invite.until", { when: dateTime(made.expiration * 1000) })}</p><//>`}
     ${checking && html`<${ReachabilityDialog} close=${() => setChecking(false)} />`}`;
 }
 

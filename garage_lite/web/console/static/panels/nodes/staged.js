@@ -4,7 +4,7 @@ import { change, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { DialogButton, Password } from "../../parts/dialog.js";
 import { ZoneWarnings } from "../../parts/problems.js";
-import { ErrorNotice, Notice, QueryResult } from "../../parts/status.js";
+import { Card, ErrorNotice, Notice, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
@@ -15,7 +15,7 @@ import { fetchStatistics } from "../overview.js";
  * Estimate the data that each node receives, as [{id, bytes}], from the stored bytes and the node's
  * new partitions.
  */
-export function incomingBytes(statistics, storedBytes) {
+function incomingBytes(statistics, storedBytes) {
   return statistics.zones.flatMap((zone) => zone.nodes).filter((node) => node.newPartitions)
     .map((node) => ({ id: node.id, bytes: (storedBytes * node.newPartitions) / PARTITIONS }));
 }
@@ -31,7 +31,7 @@ export function Staged({ nodes, layout, pending, reload }) {
   const discard = () => reloadAfter(change("RevertClusterLayout"), reload, t("staged.discarded"));
   const drop = html`<button class="button quiet danger" onClick=${discard}>${t("staged.discard")}</button>`;
   return html`
-    <section class="card stack staged"><div><h2>${t("staged.title")}</h2><p class="hint">${t("staged.hint")}</p></div>
+    <${Card} kind="staged" title=${t("staged.title")} hint=${t("staged.hint")}>
       <ul class="names">${layout.stagedRoleChanges.map((role) => html`<li key=${role.id}>
         <strong>${names[role.id] ?? role.id.slice(0, 8)}</strong><span>${describeChange(role, layout)}</span></li>`)}</ul>
       ${offline && html`<${Notice} kind="warn">${t("staged.offline", { names: offline })}<//>`}
@@ -39,7 +39,7 @@ export function Staged({ nodes, layout, pending, reload }) {
       <${QueryResult} result=${result}>${(preview) => preview.error
         ? html`<${Notice} kind="warn">${serverText(preview.error)}<//><div class="actions">${drop}</div>`
         : html`<${ChangePreview} ...${{ preview, stored, names, layout, pending, reload, drop }} />`}<//>
-    </section>`;
+    <//>`;
 }
 
 function describeChange(role, layout) {

@@ -1,8 +1,8 @@
 // Alert settings: who is notified of problems, and on which channels.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { DialogButton, Field } from "../../parts/dialog.js";
-import { QueryResult } from "../../parts/status.js";
+import { Check, DialogButton, Field } from "../../parts/dialog.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { currentLanguage, serverText, t } from "../../texts.js";
 import { html } from "../../view.js";
@@ -21,7 +21,7 @@ export function Alerts() {
     for (const { by, error } of sent) toast(error ? serverText(error) : t("alerts.sent", { by: t(`alerts.${by}`) }), error ? "bad" : "good");
   });
   const remove = (channel) => () => withToast(() => set({ [channel]: { remove: true } }), t("saved"));
-  return html`<section class="card stack"><div><h2>${t("alerts.title")}</h2><p class="hint">${t("alerts.hint")}</p></div>
+  return html`<${Card} title=${t("alerts.title")} hint=${t("alerts.hint")}>
     <${QueryResult} result=${result}>${({ webhook, mail, awaySeconds }) => html`
       ${webhook || mail ? html`<ul class="names">
         ${mail && html`<li key="mail"><span><strong>${t("alerts.mail")}</strong><br /><span class="soft">${mail.to.join(", ")}</span></span>
@@ -34,14 +34,14 @@ export function Alerts() {
             <option key=${minutes} value=${minutes * 60} selected=${minutes * 60 === awaySeconds}>${t("alerts.minutes", { n: minutes })}</option>`)}</select>`}<//>
       <div class="row"><${Mail} mail=${mail} set=${set} />
         <${Webhook} set=${set} />
-        ${(webhook || mail) && html`<${AsyncButton} class="button" run=${test}>${t("alerts.test")}<//>`}</div>`}<//></section>`;
+        ${(webhook || mail) && html`<${AsyncButton} class="button" run=${test}>${t("alerts.test")}<//>`}</div>`}<//><//>`;
 }
 
 function Webhook({ set }) {
   const submit = ({ url, plain }) => set({ webhook: { url, plain: Boolean(plain) } });
   return html`<${DialogButton} label=${t("alerts.set_webhook")} title=${t("alerts.webhook")} action=${t("save")} submit=${submit}>
     <${Field} label=${t("alerts.webhook_url")} hint=${t("alerts.webhook_hint")} name="url" type="url" required autofocus placeholder="https://ntfy.sh/my-garage" />
-    <label class="check"><input type="checkbox" name="plain" /><span>${t("alerts.webhook_plain")}</span></label><//>`;
+    <${Check} label=${t("alerts.webhook_plain")} name="plain" /><//>`;
 }
 
 function Mail({ mail, set }) {

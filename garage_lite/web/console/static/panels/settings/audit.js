@@ -3,7 +3,7 @@
 // The text `logged.ACTION` describes an action, and `logged.ACTION.VARIANT` one form of it. A part
 // in square brackets is left out if the entry lacks a name in it, as old and refused entries do.
 import { request, useQuery } from "../../api.js";
-import { QueryResult, Tag } from "../../parts/status.js";
+import { Card, QueryResult, Tag } from "../../parts/status.js";
 import { currentLanguage, dateTime, hasText, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -45,10 +45,10 @@ function Outcome({ entry: { status, details } }) {
 export function Audit() {
   const result = useQuery(() => request("/api/audit"), []);
   const [shown, setShown] = useState(SHOWN);
-  return html`<section class="card stack"><div><h2>${t("audit.title")}</h2><p class="hint">${t("audit.hint")}</p></div>
+  return html`<${Card} title=${t("audit.title")} hint=${t("audit.hint")}>
     <${QueryResult} result=${result}>${(entries) => entries.length === 0 ? html`<p class="soft">${t("audit.none")}</p>`
       : html`<ul class="names audit">${entries.slice(0, shown).map((entry, index) => html`<li key=${index}>
         <div><p><${Outcome} entry=${entry} />${sentence(entry)}</p>
           <span class="soft small-text">${dateTime(entry.at * 1000)} · <bdi>${entry.account ?? "admin"}</bdi> · ${entry.address}</span></div></li>`)}</ul>
-        ${entries.length > shown && html`<div><button class="button small" onClick=${() => setShown(shown * 4)}>${t("logged.show_more")}</button></div>`}`}<//></section>`;
+        ${entries.length > shown && html`<div><button class="button small" onClick=${() => setShown(shown * 4)}>${t("logged.show_more")}</button></div>`}`}<//><//>`;
 }

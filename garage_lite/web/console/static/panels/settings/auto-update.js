@@ -1,7 +1,7 @@
 // Automatic updates: the owner's choice, the release that this node has found, and why it waits.
 import { onNode, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { FormDialog, Password } from "../../parts/dialog.js";
+import { Check, FormDialog, Password } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
 import { reloadAfter, withToast } from "../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../texts.js";
@@ -57,6 +57,6 @@ function Release({ status: { available, waitingFor, updating, requested, error }
   return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note}<//>
     ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install} reload=${reload}>
       <p>${t("update.now_hint")} ${t("update.goes_back")}</p>
-      ${needsConfirmation && html`<label class="check"><input type="checkbox" required /><span>${t("update.no_way_back")}</span></label>`}
+      ${needsConfirmation && html`<${Check} label=${t("update.no_way_back")} required />`}
       <${Password} /><//>`}`;
 }

@@ -1,8 +1,8 @@
 // The cluster keys of server-side encryption: their state, rotation, import from a recovery kit or a
 // backup, and giving up a lost key.
 import { change, read, useQuery } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
-import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
+import { Card, Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -22,7 +22,7 @@ export function ClusterKey() {
   };
   const restore = async ({ kit, phrase }) => importKeys({ kit: await kit.text(), phrase });
   const giveUp = ({ password }) => change("GiveUpClusterKey", { id: dialog.id }, undefined, password);
-  return html`<section class="card stack"><div><h2>${t("cluster_key.title")}</h2><p class="hint">${t("cluster_key.hint")}</p></div>
+  return html`<${Card} title=${t("cluster_key.title")} hint=${t("cluster_key.hint")}>
     <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
       ${fileError && html`<${Notice} kind="bad">${serverText(fileError)}<//>`}
       ${keys.some((key) => key.isMissing) && html`<${Notice} kind="bad">${t("cluster_key.missing")}<//>`}
@@ -41,7 +41,7 @@ export function ClusterKey() {
       <p>${t("cluster_key.import_backup_hint")}</p><//>`}
     ${dialog === "restore" && html`<${FormDialog} title=${t("cluster_key.import_title")} action=${t("cluster_key.import_action")} close=${close} submit=${restore}>
       <${Field} label=${t("kit.title")} name="kit" type="file" accept=".txt,text/plain" required />
-      <${Field} label=${t("kit.phrase")} name="phrase" required autocomplete="off" autocapitalize="none" spellcheck=${false} /><//>`}</section>`;
+      <${Field} label=${t("kit.phrase")} name="phrase" required ...${VERBATIM} /><//>`}<//>`;
 }
 
 const Key = ({ info, giveUp }) => html`<li><span><strong class="mono">${info.id}</strong>${" "}

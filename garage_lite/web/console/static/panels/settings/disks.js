@@ -4,7 +4,7 @@ import { AsyncButton } from "../../parts/async-button.js";
 import { Dialog } from "../../parts/dialog.js";
 import { useJobs } from "../../parts/job.js";
 import { FileSystemWarnings } from "../../parts/problems.js";
-import { ErrorNotice, Notice, ProgressBar, Spinner, Tag } from "../../parts/status.js";
+import { Card, ErrorNotice, Notice, ProgressBar, Spinner, Tag } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -70,8 +70,7 @@ function NodeDisks({ node, box, isNamed, reload }) {
   const disks = node.disks.filter(
     (disk) => !(box && disk.state === "emptied" && !box.directories.includes(disk.path)),
   );
-  return html`<section class="card stack">
-    <h2>${isNamed ? t("replace.disks_of", { name: node.name }) : t("pages.disks")}</h2>
+  return html`<${Card} title=${isNamed ? t("replace.disks_of", { name: node.name }) : t("pages.disks")}>
     <ul class="names disks">
       ${disks.map(
         (disk) =>
@@ -85,7 +84,7 @@ function NodeDisks({ node, box, isNamed, reload }) {
       )}
     </ul>
     ${box && html`<div class="row"><a class="button" href="/disks">${t("machine.disk_title")}</a></div>`}
-  </section>`;
+  <//>`;
 }
 
 function Disk({ disk, node, box, reload, children }) {

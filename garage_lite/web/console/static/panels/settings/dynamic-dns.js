@@ -1,14 +1,14 @@
 // The dynamic DNS name, which follows the public address of this node's network.
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Check, Field, FormDialog, VERBATIM } from "../../parts/dialog.js";
+import { Choice } from "../../parts/list.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 
 const KINDS = { current: "good", checking: "", failing: "warn", stopped: "bad" };
-const PLAIN = { autocomplete: "off", autocapitalize: "none", spellcheck: "false" };
 
 export function DynamicDns() {
   const result = useQuery(() => read("GetDynamicDns"), []);
@@ -37,13 +37,13 @@ function Form({ saved, ...form }) {
   const submit = (fields) =>
     change("SetDynamicDns", { ...fields, secret: fields.secret || null, ipv6: Boolean(fields.ipv6) });
   const text = (name, more) => html`<${Field} key=${protocol + name} label=${more.label ?? t(`ddns.${name}`)} name=${name}
-    defaultValue=${kept?.[name] ?? ""} ...${PLAIN} ...${more} />`;
+    defaultValue=${kept?.[name] ?? ""} ...${VERBATIM} ...${more} />`;
   return html`<${FormDialog} title=${t("ddns.title")} submit=${submit} ...${form}>
-    <${Field} label=${t("ddns.provider")} name="protocol">${(attributes) => html`<select ...${attributes} onChange=${(event) => setProtocol(event.target.value)}>
-      ${["duckdns", "dyndns2"].map((each) => html`<option key=${each} value=${each} selected=${each === protocol}>${t(`ddns.provider_${each}`)}</option>`)}</select>`}<//>
+    <${Choice} label=${t("ddns.provider")} name="protocol" value=${protocol} setValue=${setProtocol}
+      options=${["duckdns", "dyndns2"].map((value) => ({ value, text: t(`ddns.provider_${value}`) }))} />
     ${text("name", { required: true, hint: t("ddns.name_hint") })}
     ${protocol === "dyndns2" && [text("server", { required: true, hint: t("ddns.server_hint") }), text("username", { required: true })]}
     <${Field} label=${t(`ddns.secret_${protocol}`)} hint=${kept && t("ddns.secret_kept")} name="secret" type="password" required=${!kept} autocomplete="new-password" />
     ${protocol === "dyndns2" && text("checkUrl", { label: t("ddns.check"), hint: t("ddns.check_hint") })}
-    <label class="check"><input type="checkbox" name="ipv6" defaultChecked=${saved?.ipv6 ?? true} /><span>${t("ddns.ipv6")}</span></label><//>`;
+    <${Check} label=${t("ddns.ipv6")} name="ipv6" defaultChecked=${saved?.ipv6 ?? true} /><//>`;
 }

@@ -1,13 +1,12 @@
 // The friends: boxes that hold this one's backup, or keep theirs here.
 import { change, read, request, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
-import { Dialog, Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Check, Dialog, Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
 import { fromGigabytes } from "../../parts/gigabytes.js";
 import { Job, useJobs } from "../../parts/job.js";
 import { Notice, QueryResult, Tag } from "../../parts/status.js";
 import { bytes, dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { Check, VERBATIM } from "../transfer/server.js";
 import { IntervalField, volumeFacts } from "./backup/add.js";
 import { FriendOffer, OfferField, OwnNeed, SmallOffer, useBuckets } from "./backup/plan.js";
 import { diskTitle } from "./backup/unused-disk.js";
@@ -103,10 +102,9 @@ function InviteDialog({ close, next }) {
 }
 
 const CodeDialog = ({ invitation: { name, code, addresses, isLocalOnly, expiresAt }, close }) => html`
-  <${Dialog} title=${t("friends.code_for", { name })} close=${close}>
+  <${Dialog} title=${t("friends.code_for", { name })} close=${close} done=${close}>
     ${isLocalOnly && html`<${Notice} kind="warn">${t("friends.local_only", { addresses: addresses.join(", ") })}<//>`}
-    <p>${t("friends.send", { when: dateTime(expiresAt) })}</p><${Copyable} text=${code} label=${t("friends.code")} /><${OwnNeed} />
-    <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div><//>`;
+    <p>${t("friends.send", { when: dateTime(expiresAt) })}</p><${Copyable} text=${code} label=${t("friends.code")} /><${OwnNeed} /><//>`;
 
 /** Schedule a backup to a friend, and return the dialog with its recovery sheet if it is new. */
 async function schedule(friend, fields) {

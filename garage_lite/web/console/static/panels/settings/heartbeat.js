@@ -2,7 +2,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { DialogButton, Field } from "../../parts/dialog.js";
-import { Notice, QueryResult } from "../../parts/status.js";
+import { Card, Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { serverText, t } from "../../texts.js";
 import { html } from "../../view.js";
@@ -30,10 +30,9 @@ export function Heartbeat() {
       <//>
       ${heartbeat && html`<${AsyncButton} class="button" run=${test}>${t("heartbeat.test")}<//>`}
     </div>`;
-  return html`<section class="card stack">
-    <div><h2>${t("heartbeat.title")}</h2><p class="hint">${t("heartbeat.hint")}</p></div>
+  return html`<${Card} title=${t("heartbeat.title")} hint=${t("heartbeat.hint")}>
     <${QueryResult} result=${result}>${content}<//>
-  </section>`;
+  <//>`;
 }
 
 const Address = ({ heartbeat, remove }) => html`

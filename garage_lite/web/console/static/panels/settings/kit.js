@@ -3,7 +3,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
 import { saveFile } from "../../parts/save-file.js";
-import { Notice } from "../../parts/status.js";
+import { Card, Notice } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -26,7 +26,7 @@ export function Kit() {
     setMade(null);
     await result.reload();
   });
-  return html`<section class="card stack"><div><h2>${t("kit.title")}</h2><p class="hint">${t("kit.hint")}</p></div>
+  return html`<${Card} title=${t("kit.title")} hint=${t("kit.hint")}>
     ${layout && (layout.durability.copies > 1 ? html`<p class="hint">${t("kit.copies")}</p>`
       : html`<p class="hint">${t("kit.one_copy")} <a href="/manual/backup" target="_blank">${t("kit.backups")}</a></p>`)}
     ${result.data && html`<${Notice} kind=${result.data === "current" ? "good" : layout?.roles.length > 1 ? "warn" : ""}>
@@ -34,7 +34,6 @@ export function Kit() {
     <div><button class="button" onClick=${() => setAsking(true)}>${t("kit.make")}</button></div>
     ${asking && html`<${FormDialog} title=${t("kit.title")} action=${t("kit.download")} close=${() => setAsking(false)} submit=${make}>
       <p>${t("kit.password_why")}</p><${Password} /><//>`}
-    ${made && !asking && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)}>
-      <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} />
-      <div class="actions"><button class="button primary" onClick=${confirm}>${t("done")}</button></div><//>`}</section>`;
+    ${made && !asking && html`<${Dialog} title=${t("kit.ready")} close=${() => setMade(null)} done=${confirm}>
+      <p>${t("kit.phrase_hint")}</p><${Copyable} text=${made.phrase} label=${t("kit.phrase")} /><//>`}<//>`;
 }

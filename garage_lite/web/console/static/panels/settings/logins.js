@@ -1,8 +1,8 @@
 // The user's second factor, and the list of browsers in which they are logged in.
 import { request, useQuery } from "../../api.js";
 import { FormDialog } from "../../parts/dialog.js";
-import { QueryResult, Tag } from "../../parts/status.js";
-import { reloadAfter, toast } from "../../parts/toasts.js";
+import { Card, QueryResult, Tag } from "../../parts/status.js";
+import { reloadAfter } from "../../parts/toasts.js";
 import { relative, t } from "../../texts.js";
 import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
@@ -47,13 +47,9 @@ const endSession = (id) => request(`/api/sessions/${id}`, { method: "DELETE" });
 function Sessions({ result }) {
   const [isAsking, setAsking] = useState(false);
   const elsewhere = user.inCluster && (user.account ? "account" : "admin");
-  const endOthers = async () => {
-    await endSession("all").finally(result.reload);
-    toast(t("sessions.ended"));
-  };
-  return html`<section class="card stack">
-    <div><h2>${t("sessions.title")}</h2>
-      <p class="hint">${t(elsewhere ? `sessions.hint_${elsewhere}` : "sessions.hint")}</p></div>
+  const endOthers = () => endSession("all").finally(result.reload);
+  const hint = t(elsewhere ? `sessions.hint_${elsewhere}` : "sessions.hint");
+  return html`<${Card} title=${t("sessions.title")} hint=${hint}>
     <${QueryResult} result=${result}>${(sessions) => html`<ul class="names">
       ${sessions.map((each) => html`<${Session} key=${each.id} session=${each} reload=${result.reload} />`)}</ul>`}<//>
     <div class="row">
@@ -65,9 +61,9 @@ function Sessions({ result }) {
     ${
       isAsking &&
       html`<${FormDialog} title=${t("sessions.end_others")} action=${t("sessions.end")}
-        close=${() => setAsking(false)} submit=${endOthers}>
+        close=${() => setAsking(false)} submit=${endOthers} success=${t("sessions.ended")}>
         <p>${t("sessions.end_others_hint")}</p>${elsewhere === "admin" && html`<p>${t("sessions.hint_admin")}</p>`}<//>`
-    }</section>`;
+    }<//>`;
 }
 
 function Session({ session, reload }) {

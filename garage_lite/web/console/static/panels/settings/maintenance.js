@@ -1,8 +1,8 @@
 // An appliance's addresses, and the checks and repairs that otherwise need the command line.
 import { onNode, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { DialogButton, Field } from "../../parts/dialog.js";
-import { QueryResult } from "../../parts/status.js";
+import { DialogButton, Field, VERBATIM } from "../../parts/dialog.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { reloadAfter, toast, withToast } from "../../parts/toasts.js";
 import { dateTime, number, t } from "../../texts.js";
 import { html } from "../../view.js";
@@ -18,13 +18,13 @@ export function Addresses() {
     toast(t(restart === "none" ? "saved" : `machine.restart_${restart}`));
   };
   const field = (name) => html`<${Field} label=${t(`machine.${name}`)} hint=${t(`machine.${name}_hint`)} name=${name}
-    defaultValue=${result.data[name]} autocomplete="off" autocapitalize="none" spellcheck="false" />`;
-  return html`<section class="card stack"><h2>${t("machine.addresses")}</h2>
+    defaultValue=${result.data[name]} ...${VERBATIM} />`;
+  return html`<${Card} title=${t("machine.addresses")}>
     <${QueryResult} result=${result}>${(addresses) => html`<dl class="facts">
       <dt>${t("machine.peers")}</dt><dd>${addresses.peers || t("machine.automatic")}</dd>
       <dt>${t("machine.console")}</dt><dd>${addresses.console || t("machine.none")}</dd></dl>
       <div class="row"><${DialogButton} label=${t("machine.addresses_change")} action=${t("save")} submit=${submit} reload=${result.reload}>
-        ${field("peers")}${field("console")}<//></div>`}<//></section>`;
+        ${field("peers")}${field("console")}<//></div>`}<//><//>`;
 }
 
 async function readScrub() {
@@ -48,7 +48,7 @@ export function Maintenance() {
     await onNode("self", "RetryBlockResync", { all: true });
     await launch("blocks");
   }, t("machine.repair_done"));
-  return html`<section class="card stack"><div><h2>${t("machine.maintenance")}</h2><p class="hint">${t("machine.maintenance_hint")}</p></div>
+  return html`<${Card} title=${t("machine.maintenance")} hint=${t("machine.maintenance_hint")}>
     <${QueryResult} result=${result}>${({ progress, isIncomplete, completed, damaged }) => html`
       <dl class="facts"><dt>${t("machine.scrub_last")}</dt><dd>${completed ? dateTime(completed) : t("machine.scrub_never")}</dd>
         ${progress && html`<dt>${t("machine.scrub_current")}</dt><dd>${t("machine.scrub_percent", { percent: number(Math.floor(parseFloat(progress))) })}</dd>`}
@@ -56,5 +56,5 @@ export function Maintenance() {
       ${isIncomplete && html`<p class="notice warn">${t("machine.scrub_incomplete")}</p>`}
       <div class="row"><${AsyncButton} class="button" run=${scrub(progress ? "cancel" : "start")}>${t(progress ? "machine.scrub_cancel" : "machine.scrub_start")}<//>
         <${AsyncButton} class="button" run=${repair}>${t("machine.repair")}<//>
-        ${isAppliance && html`<a class="button" href="/maintenance/repair">${t("job.repair")}</a>`}</div>`}<//></section>`;
+        ${isAppliance && html`<a class="button" href="/maintenance/repair">${t("job.repair")}</a>`}</div>`}<//><//>`;
 }

@@ -2,7 +2,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Field, FormDialog } from "../../parts/dialog.js";
-import { Notice, QueryResult } from "../../parts/status.js";
+import { Card, Notice, QueryResult } from "../../parts/status.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -23,7 +23,7 @@ export function NotificationTargets() {
     await change("SetNotificationTarget", { name: editing.name ?? name.trim(), url, token });
   };
   const remove = () => change("DeleteNotificationTarget", { name: deleting });
-  return html`<section class="card stack"><div><h2>${t("targets.title")}</h2><p class="hint">${t("targets.hint")}</p></div>
+  return html`<${Card} title=${t("targets.title")} hint=${t("targets.hint")}>
     <${QueryResult} result=${result}>${(targets) => html`
       ${targets.length ? html`<ul class="names">${targets.map((target) => html`<li key=${target.name}>
         <span><strong>${target.name}</strong> <span class="soft">${target.server}</span><br /><span class="mono small-text">${target.arn}</span>
@@ -39,7 +39,7 @@ export function NotificationTargets() {
       <${Field} label=${t("targets.url")} name="url" type="url" required placeholder="https://app.example.org/s3-events" />
       <${Field} label=${t("targets.token")} hint=${t("targets.token_hint")} name="token" type="password" autocomplete="new-password" /><//>`}
     ${deleting && html`<${FormDialog} title=${t("targets.delete_sure", { name: deleting })} action=${t("targets.delete")} danger close=${() => setDeleting(null)} submit=${remove} reload=${result.reload}>
-      <p>${t("targets.delete_hint")}</p><//>`}</section>`;
+      <p>${t("targets.delete_hint")}</p><//>`}<//>`;
 }
 
 const Waiting = ({ queues }) => queues.length > 0 && html`<br /><span class="small-text">

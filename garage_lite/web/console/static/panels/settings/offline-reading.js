@@ -1,6 +1,7 @@
 // Whether this box shows its own copy to the home network while it has no quorum.
 import { onNode, useQuery } from "../../api.js";
-import { QueryResult } from "../../parts/status.js";
+import { Check } from "../../parts/dialog.js";
+import { Card, QueryResult } from "../../parts/status.js";
 import { withToast } from "../../parts/toasts.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
@@ -8,9 +9,7 @@ import { html } from "../../view.js";
 const variable = "offline-reading";
 
 export const OfflineChoice = (input) => html`
-  <label class="check"><input type="checkbox" name="offline" ...${input} />
-    <span><strong>${t("offline.allow")}</strong><br />
-      <span class="hint">${t("offline.allow_hint")}</span></span></label>`;
+  <${Check} strong label=${t("offline.allow")} hint=${t("offline.allow_hint")} name="offline" ...${input} />`;
 
 export function OfflineReading() {
   const result = useQuery(() => onNode("self", "GetWorkerVariable", { variable }), []);
@@ -19,7 +18,7 @@ export function OfflineReading() {
     await withToast(() => onNode("self", "SetWorkerVariable", { variable, value }), t("saved"));
     await result.reload();
   };
-  return html`<section class="card stack"><h2>${t("offline.allow_title")}</h2>
+  return html`<${Card} title=${t("offline.allow_title")}>
     <${QueryResult} result=${result}>${(values) =>
-      html`<${OfflineChoice} checked=${values[variable] === "1"} onChange=${toggle} />`}<//></section>`;
+      html`<${OfflineChoice} checked=${values[variable] === "1"} onChange=${toggle} />`}<//><//>`;
 }

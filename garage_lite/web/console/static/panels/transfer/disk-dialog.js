@@ -1,10 +1,9 @@
 // Starts the import of a disk that is plugged into the box.
 import { change, errorText, read, useQuery } from "../../api.js";
-import { Field, FormDialog } from "../../parts/dialog.js";
+import { Check, Field, FormDialog, VERBATIM } from "../../parts/dialog.js";
 import { Choice } from "../../parts/list.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
-import { Check, VERBATIM } from "./server.js";
 
 export function DiskDialog({ close, started }) {
   const found = useQuery(() => read("ListImportDisks"), [], 3);

@@ -1,36 +1,34 @@
 // Starts an import in two steps: the source with its credentials, and then its buckets.
 import { change, errorText } from "../../api.js";
-import { Dialog, Field, Password } from "../../parts/dialog.js";
+import { Check, Dialog, Field, Password, VERBATIM, withFields } from "../../parts/dialog.js";
 import { PagedList } from "../../parts/list.js";
 import { sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
-import { Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
+import { ConnectionFields, ServerFields } from "./server.js";
 
 export function ImportDialog({ close, started }) {
   const [source, setSource] = useState(null);
   const [error, setError] = useState(null);
   const [busy, setBusy] = useState(false);
-  const submitted = (step) => async (event) => {
-    event.preventDefault();
+  const submitted = (step) => withFields(async (fields) => {
     setBusy(true);
     setError(null);
-    await step(new FormData(event.target)).catch(setError);
+    await step(fields).catch(setError);
     setBusy(false);
-  };
-  const connect = async (form) => {
-    const { named, ...access } = Object.fromEntries(form);
+  });
+  const connect = async ({ named, ...access }) => {
     const typed = [...new Set(named.split(/[\s,]+/).filter(Boolean))];
     if (typed.length) return setSource({ access, buckets: typed, isListed: false });
     const { buckets } = await change("ListImportSourceBuckets", access);
     setSource({ access, buckets, isListed: true });
   };
-  const start = async (form) => {
-    const chosen = JSON.parse(form.get("buckets"));
+  const start = async (fields) => {
+    const chosen = JSON.parse(fields.buckets);
     if (source.buckets.length && !chosen.length) throw new Error(t("transfer.choose_one"));
     // Without names, the import also takes the keys that have no bucket.
     const buckets = source.isListed && chosen.length === source.buckets.length ? [] : chosen;
-    const options = { versions: form.has("versions"), overwrite: form.has("overwrite"), ignoreEtags: form.has("ignoreEtags") };
-    await started(await change("StartImport", { ...source.access, buckets, ...options }, undefined, form.get("password") ?? undefined));
+    const options = { versions: "versions" in fields, overwrite: "overwrite" in fields, ignoreEtags: "ignoreEtags" in fields };
+    await started(await change("StartImport", { ...source.access, buckets, ...options }, undefined, fields.password));
     close();
   };
   const back = () => {

@@ -3,7 +3,7 @@ import { change, errorText, read, useQuery } from "../../api.js";
 import { Job, POLL_SECONDS, useJobs } from "../../parts/job.js";
 import { PagedList } from "../../parts/list.js";
 import { saveFile } from "../../parts/save-file.js";
-import { ErrorNotice, Notice, QueryResult, Tag } from "../../parts/status.js";
+import { Card, ErrorNotice, Notice, QueryResult, Tag } from "../../parts/status.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { DiskDialog } from "./disk-dialog.js";
@@ -16,13 +16,13 @@ const NOTE_TAGS = { public: "bad", skipped: "warn", conflict: "warn", warning: "
 export function Imports() {
   const result = useJobs(() => read("ListImports"));
   const [starting, setStarting] = useState(false);
-  return html`<section class="card stack"><div><h2>${t("transfer.imports")}</h2><p class="hint">${t("transfer.imports_hint")}</p></div>
+  return html`<${Card} title=${t("transfer.imports")} hint=${t("transfer.imports_hint")}>
     <${QueryResult} result=${result}>${(jobs) => html`
       ${!jobs.some((job) => job.state === "running") && html`<div key="start" class="row">
         <button class="button primary" onClick=${() => setStarting(true)}>${t("transfer.import_new")}</button>
         <${DiskOffer} started=${result.reload} /></div>`}
       ${jobs.map((job, index) => html`<${Import} key=${job.id} job=${job} isLatest=${index === 0} reload=${result.reload} />`)}`}<//>
-    ${starting && html`<${ImportDialog} close=${() => setStarting(false)} started=${result.reload} />`}</section>`;
+    ${starting && html`<${ImportDialog} close=${() => setStarting(false)} started=${result.reload} />`}<//>`;
 }
 
 function DiskOffer({ started }) {

@@ -1,12 +1,12 @@
 // Adds a mirror, or changes the one in `mirror`.
 import { change, useQuery } from "../../api.js";
-import { Field, FormDialog, Password } from "../../parts/dialog.js";
+import { Check, Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
 import { Choice, readAll } from "../../parts/list.js";
 import { ErrorNotice } from "../../parts/status.js";
 import { duration, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { bucketOptions } from "../bucket/name.js";
-import { BandwidthFields, bandwidthOf, Check, ConnectionFields, ServerFields, VERBATIM } from "./server.js";
+import { BandwidthFields, bandwidthOf, ConnectionFields, ServerFields } from "./server.js";
 
 const HOUR = 3600;
 const INTERVALS = [300, HOUR, 6 * HOUR, 24 * HOUR, 7 * 24 * HOUR];

@@ -3,7 +3,7 @@ import { change, read } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { FormDialog } from "../../parts/dialog.js";
 import { Job, useJobs } from "../../parts/job.js";
-import { Notice, QueryResult, Tag } from "../../parts/status.js";
+import { Card, Notice, QueryResult, Tag } from "../../parts/status.js";
 import { reloadAfter, toast } from "../../parts/toasts.js";
 import { dateTime, duration, relative, sanitizeName, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
@@ -21,7 +21,7 @@ export function Mirrors() {
     if (unfinishedUploads.length) toast(t("transfer.uploads_left", { keys: sanitizeName(unfinishedUploads.join(", ")) }), "bad");
   };
   const removeButton = (name) => html`<button key="remove" class="button small" onClick=${() => setRemoved(name)}>${t("transfer.remove")}</button>`;
-  return html`<section class="card stack"><div><h2>${t("transfer.mirrors")}</h2><p class="hint">${t("transfer.mirrors_hint")}</p></div>
+  return html`<${Card} title=${t("transfer.mirrors")} hint=${t("transfer.mirrors_hint")}>
     <div><button class="button primary" onClick=${() => setEdited({})}>${t("transfer.mirror_new")}</button></div>
     <${QueryResult} result=${result}>${({ mirrors, damaged }) => html`
       ${damaged.map((name) => html`<${Notice} key=${name} kind="bad" action=${removeButton(name)}>${t("transfer.damaged", { name: sanitizeName(name) })}<//>`)}
@@ -29,7 +29,7 @@ export function Mirrors() {
         <button key="change" class="button small" onClick=${() => setEdited({ mirror })}>${t("transfer.change")}</button>${removeButton(mirror.name)}<//>`)}`}<//>
     ${edited && html`<${MirrorDialog} mirror=${edited.mirror} close=${() => setEdited(null)} reload=${result.reload} />`}
     ${removed && html`<${FormDialog} title=${t("transfer.remove_sure", { name: sanitizeName(removed) })} action=${t("transfer.remove")} danger close=${() => setRemoved(null)} submit=${remove} reload=${result.reload}>
-      <p>${t("transfer.remove_hint")}</p><//>`}</section>`;
+      <p>${t("transfer.remove_hint")}</p><//>`}<//>`;
 }
 
 function Mirror({ mirror, reload, children }) {

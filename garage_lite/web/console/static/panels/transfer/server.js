@@ -1,10 +1,7 @@
 // The form fields that describe another S3 server, shared by imports, mirrors and backups.
-import { Field } from "../../parts/dialog.js";
+import { Field, VERBATIM } from "../../parts/dialog.js";
 import { t } from "../../texts.js";
 import { html } from "../../view.js";
-import { MEGABIT, parseLimit } from "../settings/bandwidth.js";
-
-export const VERBATIM = { autocomplete: "off", autocapitalize: "none", spellcheck: false };
 
 export const TokenField = () => html`
   <${Field} label=${t("transfer.token")} hint=${t("transfer.token_hint")} name="sessionToken" type="password" autocomplete="new-password" />`;
@@ -22,8 +19,18 @@ export const ConnectionFields = () => html`
     <${Field} label=${t("transfer.certificate")} hint=${t("transfer.certificate_hint")} name="caCertificate">
       ${(attributes) => html`<textarea ...${attributes} class="mono" rows="3" ...${VERBATIM}></textarea>`}<//></div></details>`;
 
-export const Check = ({ label, hint, ...attributes }) => html`
-  <label class="check"><input type="checkbox" ...${attributes} /><span>${label}${hint && html`<br /><span class="hint">${hint}</span>`}</span></label>`;
+const BYTES = { "": 1, K: 1e3, M: 1e6, G: 1e9 };
+const MEGABIT = 125_000;
+
+/**
+ * Parse a limit into form values. Return {} for a schedule with several periods, which only the
+ * command line can set.
+ */
+export function parseLimit(text) {
+  const [, digits, unit, ...hours] = text.match(/^(\d+)([KMG]?)(?: +(\d+:\d+)-(\d+:\d+))?$/) ?? [];
+  const [from, to] = hours.map((hour) => hour?.padStart(5, "0") ?? "");
+  return digits ? { megabits: (digits * BYTES[unit]) / MEGABIT, from, to } : {};
+}
 
 export function BandwidthFields({ bandwidth }) {
   const limit = parseLimit(bandwidth || "0");

@@ -1,10 +1,10 @@
 // Adds a destination: a disk, a folder or an S3 server.
 import { request, useQuery } from "../../../api.js";
-import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Check, Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { bytes, duration, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
-import { Check, TokenField, VERBATIM } from "../../transfer/server.js";
+import { TokenField } from "../../transfer/server.js";
 import { RotateWithField, useBuckets } from "./plan.js";
 import { diskTitle } from "./unused-disk.js";
 

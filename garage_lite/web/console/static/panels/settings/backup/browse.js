@@ -3,7 +3,7 @@
 // The route's query holds the destination, the generation's time (`at`), the bucket and the folder.
 import { change, read, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
-import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Check, Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { Choice, PagedList, readAll } from "../../../parts/list.js";
 import { ErrorNotice, Notice, QueryResult } from "../../../parts/status.js";
@@ -15,7 +15,6 @@ import { bucketName } from "../../../typed.js";
 import { html, useState } from "../../../view.js";
 import { measure } from "../../bucket/browser/folder-size.js";
 import { bucketOptions } from "../../bucket/name.js";
-import { Check, VERBATIM } from "../../transfer/server.js";
 import { Listing, fetchListing } from "./listing.js";
 import { RestoreJob, RunningRestores } from "./restore-job.js";
 import { contentsOf, fetchStatus, titleOf, usePlaces } from "./summary.js";

@@ -1,11 +1,10 @@
 // A destination's generations, and the settings that decide how many there are.
 import { change, read, useQuery } from "../../../api.js";
-import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
-import { toast } from "../../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
-import { BandwidthFields, bandwidthOf, TokenField, VERBATIM } from "../../transfer/server.js";
+import { BandwidthFields, bandwidthOf, TokenField } from "../../transfer/server.js";
 import { IntervalField, useForce } from "./add.js";
 import { RotateField } from "./plan.js";
 import { contentsOf, namesOf } from "./summary.js";
@@ -35,7 +34,7 @@ function Generations({ entry: { destination, generations: count, lastGood, lastE
 }
 
 /** The dialog named "history" proposes the usual numbers instead of the current ones. */
-export function SettingsDialog({ entry, title, dialog, close, reload }) {
+export function SettingsDialog({ entry, title, dialog, ...form }) {
   const retention = dialog.name === "history" ? SUGGESTED : entry.retention;
   const [counts, setCounts] = useState(retention);
   const isLowered = PERIODS.some((period) => counts[period] < entry.retention[period]);
@@ -50,10 +49,8 @@ export function SettingsDialog({ entry, title, dialog, close, reload }) {
       retention: Object.fromEntries(PERIODS.map((period) => [period, Number(fields[period])])),
       ...(secretAccessKey && { accessKeyId, secretAccessKey, sessionToken }),
     }, undefined, fields.password));
-    await reload();
-    toast(t("saved"));
   };
-  return html`<${FormDialog} title=${title} danger=${isLowered} close=${close} submit=${submit}>
+  return html`<${FormDialog} title=${title} danger=${isLowered} ...${form} submit=${submit} success=${t("saved")}>
     <${IntervalField} seconds=${entry.intervalSeconds} /><${RotateField} entry=${entry} />
     <fieldset class="stack"><legend>${t("generations.how_many")}</legend>
       <div class="counts">${PERIODS.map((period) => html`<${Field} key=${period} label=${t(`generations.${period}`)} name=${period} type="number" required

@@ -1,10 +1,9 @@
 // Changes the passphrase of a backup, and then shows its new recovery sheet.
 import { request } from "../../../api.js";
-import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Check, Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
 import { Notice } from "../../../parts/status.js";
 import { t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
-import { Check, VERBATIM } from "../../transfer/server.js";
 import { RecoverySheet } from "./sheet.js";
 
 export function PassphraseDialog(props) {

@@ -1,14 +1,12 @@
 // A destination's buckets, its space and the rotation of its disk.
 import { change, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
-import { Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Check, Field, FormDialog, Password } from "../../../parts/dialog.js";
 import { fromGigabytes } from "../../../parts/gigabytes.js";
 import { Choice, PagedList } from "../../../parts/list.js";
 import { Notice, QueryResult } from "../../../parts/status.js";
-import { toast } from "../../../parts/toasts.js";
 import { bytes, dateTime, number, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
-import { Check } from "../../transfer/server.js";
 import { fetchStatus, namesOf, titleOf, usePlaces } from "./summary.js";
 
 const useEstimate = (destination) =>
@@ -43,14 +41,11 @@ export function useBuckets(destination, initial = {}) {
   };
 }
 
-export function BucketsDialog({ entry: { destination }, title, close, reload }) {
+export function BucketsDialog({ entry: { destination }, title, ...form }) {
   const buckets = useBuckets(destination);
-  const submit = async ({ password }) => {
-    await change("SetBackupSchedule", { destination, ...buckets.fields }, undefined, password);
-    await reload();
-    toast(t("saved"));
-  };
-  return html`<${FormDialog} title=${title} close=${close} submit=${submit}>
+  const submit = ({ password }) =>
+    change("SetBackupSchedule", { destination, ...buckets.fields }, undefined, password);
+  return html`<${FormDialog} title=${title} ...${form} submit=${submit} success=${t("saved")}>
     ${buckets.field}<${Password} autofocus=${false} /><//>`;
 }
 

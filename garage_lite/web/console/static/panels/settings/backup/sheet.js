@@ -1,12 +1,10 @@
 // The recovery sheet: what a restore needs, to print or save. The owner then types its passphrase
 // back, while the sheet is no longer on the screen.
 import { change, request } from "../../../api.js";
-import { Dialog, Field, FormDialog, Password } from "../../../parts/dialog.js";
+import { Dialog, Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
 import { saveFile } from "../../../parts/save-file.js";
-import { toast } from "../../../parts/toasts.js";
 import { date, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
-import { VERBATIM } from "../../transfer/server.js";
 
 const BLANK = "_".repeat(28);
 
@@ -39,12 +37,8 @@ export function RecoverySheet({ entry, title, dialog, close, reload }) {
   const [isConfirming, setConfirming] = useState(dialog.name === "confirm");
   const { destination } = entry;
   if (isConfirming) {
-    const confirm = async ({ passphrase }) => {
-      await change("ConfirmBackupPassphrase", { destination, passphrase });
-      await reload();
-      toast(t("sheet.confirmed"));
-    };
-    return html`<${FormDialog} key="confirm" title=${t("sheet.confirm")} action=${t("sheet.check")} close=${close} submit=${confirm}>
+    const confirm = ({ passphrase }) => change("ConfirmBackupPassphrase", { destination, passphrase });
+    return html`<${FormDialog} key="confirm" title=${t("sheet.confirm")} action=${t("sheet.check")} close=${close} submit=${confirm} reload=${reload} success=${t("sheet.confirmed")}>
       <${Field} label=${t("sheet.passphrase")} hint=${t("sheet.confirm_hint")} name="passphrase" required autofocus ...${VERBATIM} />
       <div><button type="button" class="button small" onClick=${() => setConfirming(false)}>${t("sheet.show")}</button></div><//>`;
   }

@@ -1,12 +1,11 @@
 // The screen "Domain and HTTPS", and the card in the settings that leads to it.
 import { change, read, request, useQuery } from "../../../api.js";
 import { Copyable } from "../../../parts/copy.js";
-import { DialogButton, Field } from "../../../parts/dialog.js";
+import { Check, DialogButton, Field, VERBATIM } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { useJobs } from "../../../parts/job.js";
-import { Notice, QueryResult } from "../../../parts/status.js";
+import { Card, Notice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
-import { toast } from "../../../parts/toasts.js";
 import { to } from "../../../router.js";
 import { t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
@@ -45,17 +44,13 @@ export function DomainScreen() {
 function OwnProxy({ addresses: { proxyUrl, proxyIsVpn, configuredUrl }, reload }) {
   const { data } = useQuery(() => request("/api/endpoints"), [proxyUrl]);
   const found = !proxyUrl && data && [data, ...data.others].find(({ reach }) => reach === "vpn")?.url;
-  const submit = async ({ url, vpn }) => {
-    await change("SetPublicEndpoint", { url, vpn: !!vpn });
-    await reload();
-    toast(t("saved"));
-  };
-  return html`<section class="card stack"><div><h2>${t("domain.proxy")}</h2><p class="hint">${t("domain.proxy_hint")}</p></div>
+  const submit = ({ url, vpn }) => change("SetPublicEndpoint", { url, vpn: !!vpn });
+  return html`<${Card} title=${t("domain.proxy")} hint=${t("domain.proxy_hint")}>
     ${configuredUrl && html`<${Notice}>${t("domain.proxy_configured", { url: configuredUrl })}<//>`}
     ${found && html`<${Notice}>${t("domain.proxy_found", { url: found })}<//>`}
     ${proxyUrl && html`<${Copyable} text=${proxyUrl} label=${t("domain.proxy_url")} />`}
-    <div><${DialogButton} label=${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")} title=${t("domain.proxy")} action=${t("save")} submit=${submit}>
-      <${Field} label=${t("domain.proxy_url")} hint=${t("domain.proxy_url_hint")} name="url" inputmode="url" autofocus autocapitalize="none"
-        autocomplete="off" spellcheck=${false} placeholder="https://s3.example.org" defaultValue=${proxyUrl || found || ""} />
-      <label class="check"><input type="checkbox" name="vpn" defaultChecked=${proxyIsVpn || found} /><span>${t("domain.proxy_vpn")}</span></label><//></div></section>`;
+    <div><${DialogButton} label=${t(proxyUrl ? "domain.proxy_change" : "domain.proxy_set")} title=${t("domain.proxy")} action=${t("save")} submit=${submit} reload=${reload} success=${t("saved")}>
+      <${Field} label=${t("domain.proxy_url")} hint=${t("domain.proxy_url_hint")} name="url" inputmode="url" autofocus
+        ...${VERBATIM} placeholder="https://s3.example.org" defaultValue=${proxyUrl || found || ""} />
+      <${Check} label=${t("domain.proxy_vpn")} name="vpn" defaultChecked=${proxyIsVpn || found} /><//></div><//>`;
 }

@@ -1,6 +1,6 @@
 // The two steps that set up a domain: check it, then request its certificates.
 import { change } from "../../../api.js";
-import { Field, Form } from "../../../parts/dialog.js";
+import { Check, Field, Form, VERBATIM, withFields } from "../../../parts/dialog.js";
 import { Notice } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { t } from "../../../texts.js";
@@ -12,7 +12,6 @@ const DNS = "dns-01";
 const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
 const LETS_ENCRYPT_TERMS = "https://letsencrypt.org/repository/";
 const SECRET = /KEY|TOKEN|SECRET|PASSWORD/;
-const VERBATIM = { autocapitalize: "none", autocomplete: "off", spellcheck: false };
 
 export function Setup({ status, saved, cancel }) {
   const old = status.settings ?? {};
@@ -22,16 +21,13 @@ export function Setup({ status, saved, cancel }) {
   // The second step stays on the screen during another check, so that its fields keep their values.
   const [hasChecked, setHasChecked] = useState(false);
   if (check.report && !hasChecked) setHasChecked(true);
-  const submit = (event) => {
-    event.preventDefault();
-    check.run(domain, challenge);
-  };
+  const submit = () => check.run(domain, challenge);
   const edit = (set) => (event) => {
     set(event.target.value);
     check.clear();
   };
   return html`
-    <form class="card stack" onSubmit=${submit}><h2>${t("domain.step_check")}</h2>
+    <form class="card stack" onSubmit=${withFields(submit)}><h2>${t("domain.step_check")}</h2>
       <${Field} label=${t("domain.name")} hint=${t("domain.name_hint")} name="domain" required inputmode="url" ...${VERBATIM}
         placeholder="box.example.org" value=${domain} onInput=${edit(setDomain)} />
       <fieldset class="stack tight"><legend>${t("domain.challenge")}</legend>${[[HTTP, "http"], [DNS, "dns"]].map(([value, name]) => html`
@@ -56,15 +52,15 @@ function Request({ old, status, challenge, report, saved }) {
     <${Field} label=${status.isEmailRequired ? t("domain.email") : `${t("domain.email")} ${t("domain.optional")}`} hint=${t("domain.email_hint")}
       name="email" type="email" required=${status.isEmailRequired} defaultValue=${old.email ?? ""} />
     ${challenge === DNS && html`<${Provider} old=${old} providers=${status.dnsProviders} unavailable=${status.unavailableDnsProviders} />`}
-    ${report?.canAskRouter && html`<label class="check"><input type="checkbox" name="router" /><span>${t("domain.router_ask")}</span></label>`}
+    ${report?.canAskRouter && html`<${Check} label=${t("domain.router_ask")} name="router" />`}
     <details><summary>${t("domain.advanced")}</summary><div class="stack">
       <${Field} label=${t("domain.directory")} name="directoryUrl" inputmode="url" ...${VERBATIM} value=${directory} onInput=${(event) => setDirectory(event.target.value)} />
       <${Field} label=${t("domain.root")} hint=${t("domain.root_hint")} name="caCertificate">${(attributes) => html`
         <textarea ...${attributes} class="mono" rows="3" ...${VERBATIM} defaultValue=${old.caCertificate ?? ""}></textarea>`}<//>
       ${challenge === DNS && html`
         <${Field} label=${t("domain.resolver")} hint=${t("domain.resolver_hint")} name="dnsResolver" ...${VERBATIM} defaultValue=${old.dnsResolver ?? ""} />
-        <label class="check"><input type="checkbox" name="dnsPropagationCheck" defaultChecked=${old.dnsPropagationCheck ?? true} /><span>${t("domain.propagation")}</span></label>`}</div></details>
-    <label class="check"><input type="checkbox" name="acceptTerms" required /><span>${t(isLetsEncrypt ? "domain.terms_default" : "domain.terms")}</span></label>
+        <${Check} label=${t("domain.propagation")} name="dnsPropagationCheck" defaultChecked=${old.dnsPropagationCheck ?? true} />`}</div></details>
+    <${Check} label=${t(isLetsEncrypt ? "domain.terms_default" : "domain.terms")} name="acceptTerms" required />
     <p class="hint">${t("domain.logs")} ${isLetsEncrypt && html`<a href=${LETS_ENCRYPT_TERMS} target="_blank" rel="noreferrer">${t("domain.terms_read")}</a>`}</p>
     ${!report && html`<p class="soft">${t("domain.check_first")}</p>`}
     ${isDoubtful && html`<${Notice}>${t("domain.anyway_hint")}<//>`}<//>`;

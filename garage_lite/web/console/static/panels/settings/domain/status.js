@@ -2,9 +2,9 @@
 import { change } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
 import { Copyable } from "../../../parts/copy.js";
-import { DialogButton, FormDialog } from "../../../parts/dialog.js";
+import { Check, DialogButton, FormDialog } from "../../../parts/dialog.js";
 import { Job } from "../../../parts/job.js";
-import { Notice, Tag } from "../../../parts/status.js";
+import { Card, Notice, Tag } from "../../../parts/status.js";
 import { withToast } from "../../../parts/toasts.js";
 import { date, dateTime, serverText, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
@@ -18,7 +18,7 @@ export function Status({ status, reload, edit }) {
   const act = (operation, body, done) => () => withToast(() => change(operation, body).finally(reload), done);
   const remove = () => change("DeleteHttpsSettings");
   const hasFailed = errors.length > 0 || certificates.some((each) => each.error);
-  return html`<section class="card stack"><h2>${domain}</h2>
+  return html`<${Card} title=${domain}>
     ${s3Url && html`<dl class="facts"><dt>${t("domain.s3")}</dt><dd><${Copyable} text=${s3Url} label=${t("domain.s3")} /></dd></dl>`}
     ${errors.map((error) => html`<${Notice} key=${error} kind="bad">${serverText(error)}<//>`)}
     <h3>${t("domain.certificates")}</h3>
@@ -33,7 +33,7 @@ export function Status({ status, reload, edit }) {
     ${routerPorts ? html`<div class="spread"><p class="grow">${t("domain.router_on")}</p>
         <${AsyncButton} class="button small" run=${act("SetRouterWebPorts", { open: false }, t("saved"))}>${t("domain.router_stop")}<//></div>`
       : check.report?.canAskRouter && html`<div>
-        <${AsyncButton} class="button" run=${act("SetRouterWebPorts", { open: true }, t("domain.router_done"))}>${t("domain.router_ask")}<//></div>`}</section>`;
+        <${AsyncButton} class="button" run=${act("SetRouterWebPorts", { open: true }, t("domain.router_done"))}>${t("domain.router_ask")}<//></div>`}<//>`;
 }
 
 const Certificate = ({ name, state, isBusy, expiresAt, nextAttemptAt, error }) => html`<li><div class="stack tight grow">
@@ -54,11 +54,11 @@ export function PublicConsole({ status: { settings, consoleUrl }, reload }) {
     if (settings.publicConsole) withToast(() => set(false), t("saved"));
     else setConfirming(true);
   };
-  return html`<section class="card stack"><h2>${t("domain.console")}</h2>
-    <label class="check"><input type="checkbox" checked=${settings.publicConsole} onClick=${toggle} />
-      <span><strong>${t("domain.console_switch")}</strong><br /><span class="hint">${t("domain.console_hint", { host })}</span></span></label>
+  return html`<${Card} title=${t("domain.console")}>
+    <${Check} strong label=${t("domain.console_switch")} hint=${t("domain.console_hint", { host })}
+      checked=${settings.publicConsole} onClick=${toggle} />
     ${settings.publicConsole && (consoleUrl ? html`<p><a href=${consoleUrl} target="_blank">${consoleUrl}</a></p>`
       : html`<p class="soft">${t("domain.console_pending", { host })}</p>`)}
     ${confirming && html`<${FormDialog} title=${t("domain.console_switch")} action=${t("domain.console_confirm")} danger close=${() => setConfirming(false)} submit=${() => set(true)}>
-      <p>${t("domain.console_warning", { host })}</p><//>`}</section>`;
+      <p>${t("domain.console_warning", { host })}</p><//>`}<//>`;
 }
