@@ -31,7 +31,7 @@ def test_a_preview_and_a_restore(page, node):
 
         page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=recovery")
         page.get_by_label("Date and time").fill(page.evaluate(_LOCAL_TIME, then * 1000))
-        page.get_by_label("All files", exact=True).check()
+        page.get_by_role("radio", name="All files").check()
         page.get_by_role("button", name="Preview").click()
         expect(page.get_by_role("button", name="Restore now")).to_be_visible()
         expect(page.get_by_text("<b>note</b>")).to_be_visible()

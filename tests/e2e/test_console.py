@@ -144,7 +144,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     expect(rules).to_have_count(1)  # A new bucket has this rule.
     page.get_by_role("button", name="Add a rule").click()
     page.get_by_role("radio", name="Incomplete uploads").check()
-    page.get_by_label("All files", exact=True).check()
+    page.get_by_role("radio", name="All files").check()
     page.get_by_label("Number of days", exact=True).fill("7")
     page.get_by_role("dialog").get_by_role("button", name="Add").click()
     expect(rules).to_have_count(2)
@@ -220,8 +220,6 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
     page.keyboard.press("Enter")
     expect(page.get_by_label("Name")).to_be_focused()
     page.keyboard.type("by-keyboard")
-    page.keyboard.press("Tab")
-    page.keyboard.press("Space")
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", name="by-keyboard")).to_be_visible()
     page.go_back()

@@ -13,7 +13,8 @@ def context_with(services=(), queues=(), router_port=None):
     for key, service in dict(services).items():
         registered.add(key, service)
     storage = SimpleNamespace(events=SimpleNamespace(summary=lambda: (queues, 0)))
-    return SimpleNamespace(services=registered, storage=storage, router_port=router_port)
+    storage.quotas = SimpleNamespace(refused={})
+    return SimpleNamespace(services=registered, storage=storage, router_port=router_port, disks=())
 
 
 def observing(*arguments, **options):

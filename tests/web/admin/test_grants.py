@@ -169,7 +169,7 @@ async def test_a_person_and_their_space_are_made_together_or_not_at_all(family):
     for bad in (
         *({"space": {"globalAlias": name}} for name in ("family", "B!")),
         *({"name": name} for name in ("Ann", "?")),
-        {"quota": None},
+        {"quota": None, "createBucket": True},
         {"administrator": True},
     ):
         await lone.refused("CreateAccount", good | bad)

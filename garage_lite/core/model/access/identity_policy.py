@@ -26,6 +26,7 @@ from garage_lite.core.model.access.parser import (
 from garage_lite.core.model.access.statements import Statement
 from garage_lite.core.model.access.variables import NO_VARIABLES, Variables, substituted
 from garage_lite.core.model.access.wildcard import Patterns, remainders
+from garage_lite.core.text.coded import coded
 
 ALL: Final = actions.ALL | {actions.CREATE_BUCKET, actions.LIST_ALL_BUCKETS}
 MINIO_ID: Final = "MinIO"
@@ -79,7 +80,8 @@ def _statement(variables: Variables, members: dict[str, Any]) -> IdentityStateme
     arns = texts_of(resource, "Resource", variables=True)
     for arn in arns:
         if arn != "*" and (not arn.startswith(ARN) or arn == ARN):
-            raise MalformedPolicy(f"A resource must be * or begin with {ARN}NAME, not {arn!a}")
+            text = "A resource must be * or begin with arn:aws:s3:::NAME, not {arn}"
+            raise MalformedPolicy(coded("policy.resource_start", text, arn=ascii(arn)))
     statement = replace(
         statement,
         objects=Patterns(arn.removeprefix(ARN) for arn in substituted(arns, variables)),
