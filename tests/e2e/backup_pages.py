@@ -49,7 +49,7 @@ def running_box(directory, *disks):
     directory.mkdir()
     box, machine = Appliance(directory), SimBox(*disks, with_folders=True)
     privileged = SimPrivilegedService(
-        box.caretaker, machine, {os.getuid()}, mounts=f"{directory}/srv", idle=300
+        box.caretaker, machine, {os.getuid()}, mounts=f"{directory}/srv", idle=1200
     )
     box.start()
     try:
