@@ -552,6 +552,8 @@ class DiskJobRunner:
             await self._pause()  # The node knows the backups.
         if not job.is_running:
             raise _Canceled
+        if self._is_appliance and plan.target and is_within(plan.data, self._directory):
+            await self._node.call_node(ops.SetNodeStorageLimit({}))  # It was a share of the card.
         job.backups = [path for path in self._node.backup_folders() if is_within(path, plan.disk)]
         try:
             mount = plan.disk if plan.is_whole_disk and not job.backups else ""

@@ -129,7 +129,12 @@ def fill_the_disk(home, disk):
             assert home.upload(bucket, "draft.bin", 5_000_000) == 200
     home.delete("files", "unwanted.bin")
     fill_up(disk / "other")
-    assert home.upload("photos", "late.bin", 5_000_000) == 503
+    late = {"name": "late.bin", "mimeType": "text/plain", "buffer": home.random.randbytes(10**6)}
+    other = page.context.new_page()
+    other.goto(page.url)
+    other.get_by_test_id("files").set_input_files(late)
+    expect(other.get_by_text("The disk is full. Files > Space used").first).to_be_visible(**SLOW)
+    other.close()
     usage = "Files take 10.5 MB, the bin 100 kB, and old versions 390 MB."
     home.follow_remedies("full-disk", "is full", usage)
     assert home.usage("files")["oldVersions"] == 40, "nothing was chosen, so nothing is gone"

@@ -176,6 +176,7 @@ def test_files_on_the_card_are_moved_to_an_unused_disk(page, tmp_path):
         with client(box) as s3:
             s3.create_bucket(Bucket="photos")
             s3.put_object(Bucket="photos", Key="a", Body=b"photo" * 9999)
+            assert box.asked("GetClusterStatus")["nodes"][0]["storageLimit"]
             machine.plug(SimDisk("sda", 100 * TB, "WD Elements"))
             log_in(page, box, PASSWORD)
             open_overview(page)
@@ -189,6 +190,7 @@ def test_files_on_the_card_are_moved_to_an_unused_disk(page, tmp_path):
             look(page, "move")
             press(page, "Start the replacement")
             until(lambda: str(box.storage) not in box.config.read_text(), 60, log=box.log_tail)
+            until(lambda: not box.asked("GetClusterStatus")["nodes"][0].get("storageLimit"), 60)
             box.stop()
             box.storage.rename(tmp_path / "away")
             box.start_with_node()

@@ -205,7 +205,8 @@ def test_the_files_say_when_there_is_a_problem(browser, home):
         log_in(page, home)
         expect(page.get_by_text("needs your attention")).to_be_visible()
         picture(page, "first-problem")
-        follow(page, "Show")
+        expect(page.get_by_text("This box has no backup.")).to_be_visible()
+        follow(page.locator(".banner").first, "Show")
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
 
 

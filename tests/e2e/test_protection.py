@@ -164,3 +164,19 @@ def test_a_vault_names_the_keys_that_it_does_not_limit(page, node, client):
     page.set_viewport_size(NARROW)
     check_fits(page)
     picture(page, "vault-other-key-narrow")
+
+
+def test_a_vault_starts_from_the_period_of_the_bin_and_can_lengthen_it(page, node, client):
+    bucket = client.ask("POST", "/v2/CreateBucket", {"globalAlias": "year", "withBin": True})["id"]
+    page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=protection")
+    page.get_by_label("Keep deleted and replaced files").fill("365")
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("Saved")).to_be_visible()
+    page.get_by_role("link", name="Access", exact=True).click()
+    page.get_by_role("button", name="Set up a vault").click()
+    expect(page.get_by_label("Days to keep")).to_have_value("365")
+    page.get_by_label("Days to keep").fill("400")
+    confirm(page.get_by_role("dialog"), "Save")
+    page.get_by_role("button", name="Done").click()
+    (rule,) = client.ask("GET", "/v2/GetBucketInfo", id=bucket)["lifecycleRules"]
+    assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 400}

@@ -67,10 +67,10 @@ ABORT_DAYS: Final = 7
 """How long the buckets that the console and the presets create keep an unfinished upload."""
 
 
-def bin_document() -> LifecycleDocument:
+def bin_document(days: int = KEPT_DAYS) -> LifecycleDocument:
     """Return the rules that a versioned bucket gets from the console."""
     rule = LifecycleRule(
-        id="expire-old-versions", enabled=True, noncurrent_days=KEPT_DAYS, expired_marker=True
+        id="expire-old-versions", enabled=True, noncurrent_days=days, expired_marker=True
     )
     return build_document([{**rule, "abort_days": ABORT_DAYS}])
 

@@ -29,6 +29,7 @@ from garage_lite.core.model.lifecycle import (
     DAY_MS,
     LifecycleDocument,
     LifecycleRule,
+    bin_document,
     build_document,
 )
 from garage_lite.core.model.object_lock.configuration import (
@@ -202,8 +203,11 @@ def _vault_lifecycle(bucket: Bucket, days: int) -> LifecycleDocument:
     """Return the bucket's lifecycle rules with the vault's rule. Raises AdminError."""
     before: LifecycleDocument = bucket.lifecycle.value or LifecycleDocument(rules=[])
     others = [rule for rule in before["rules"] if rule.get("id") != VAULT_RULE]
-    for rule in others:
-        if rule["enabled"] and rule.get("noncurrent_days", days) < days:
+    for rule in [*others]:
+        (of_bin,) = bin_document(min(rule.get("noncurrent_days", days), days))["rules"]
+        if {"prefix": "", **rule} == {"prefix": "", **of_bin}:  # The vault's rule keeps no less.
+            others.remove(rule)
+        elif rule["enabled"] and rule.get("noncurrent_days", days) < days:
             raise bad_request(
                 f"The lifecycle rule {rule.get('id')!r} removes old versions sooner than the"
                 f" vault's {days} days. Remove that rule, or choose at most"

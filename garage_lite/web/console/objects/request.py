@@ -48,6 +48,7 @@ def object_handler(handler: Handler) -> Handler:
         except (CallerError, Unavailable, S3Error) as error:
             s3_error = as_s3_error(error)
             cause = None if isinstance(error, S3Error) else cause_of(error)
+            cause = cause or ("disk_full" if "disk full" in s3_error.message else None)
             shown = dict(AdminError(s3_error.code, s3_error.message, cause).as_json())
             if isinstance(error, AccountQuotaExceeded):
                 shown["advice"] = error.advice

@@ -44,7 +44,7 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1">${user.offline && html`<${OfflineBanner} ...${offlineState()} />`}
-        ${name === "buckets" && !user.offline && html`<${Attention} />`}
+        ${name === "buckets" && !user.offline && [fetchWarning, fetchBackupWarning].map((find) => html`<${Attention} find=${find} />`)}
         <${Page} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} Panel=${PANELS[name].Panel} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
     </div>`;
@@ -60,15 +60,19 @@ async function fetchWarning(signal) {
   }
   const { troubles, safety } = await read("ListClusterTroubles", {}, { signal });
   if (!safety.writable || troubles.some(({ kind }) => kind !== "quota_full")) return ["shell.problem", "overview"];
-  if (troubles.length) return ["shell.quota", "overview"];
+  return troubles.length > 0 && ["shell.quota", "overview"];
+}
+
+async function fetchBackupWarning(signal) {
+  if (!user.administrator) return null;
   const { lastGood, destinations } = await read("GetBackupStatus", {}, { signal });
   if (lastGood && destinations.length) return localStorage.removeItem(DISMISSED);
   return !localStorage.getItem(DISMISSED) && [lastGood ? "shell.backup_off" : "shell.no_backup", "settings"];
 }
 
 /** The console opens on the files, so these say when something is not protected. */
-function Attention() {
-  const { data, reload } = useQuery(fetchWarning, [], 30);
+function Attention({ find }) {
+  const { data, reload } = useQuery(find, [], 30);
   const [text, ...route] = data || [];
   const dismiss = () => reload(localStorage.setItem(DISMISSED, "yes"));
   const actions = html`<div class="row"><a href=${to(...route)}>${t("shell.see_problem")}</a>

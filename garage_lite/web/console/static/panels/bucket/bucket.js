@@ -6,7 +6,7 @@ import { Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { loadStyle } from "../../photos/dom.js";
 import { to } from "../../router.js";
-import { t } from "../../texts.js";
+import { sanitizeName, t } from "../../texts.js";
 import { isReadOnly, seesVersions, user } from "../../user.js";
 import { html, useEffect } from "../../view.js";
 import { nameOf, titleOf } from "./name.js";
@@ -32,6 +32,10 @@ const tabsOf = (member) =>
 const hasBin = (bucket, at) =>
   seesVersions(bucket, at) ||
   bucket.member.folders.some(({ folder, versions }) => versions && folder.startsWith(at));
+
+/** A member knows a shared folder by its own name. */
+const sharedName = ({ member }, at) =>
+  member?.folders.find(({ folder }) => at.startsWith(folder))?.folder.split("/").map(sanitizeName).at(-2);
 
 async function loadBucket(id) {
   const style = loadStyle(new URL("./compact.css", import.meta.url).href);
@@ -62,7 +66,8 @@ export function Bucket({ id, tab, query }) {
   return html`<${QueryResult} result=${result}>${(bucket) => html`
     <header class="bucket-head">
       <a class="back" href=${to("buckets")} aria-label=${t("files.all")}><${Icon} name="back" /></a>
-      <${Title}>${(isFiles ? titleOf : nameOf)(bucket)}<//><${StateTags} bucket=${bucket} isBrief=${isFiles} />
+      <${Title}>${isFiles ? (sharedName(bucket, at) ?? titleOf(bucket)) : nameOf(bucket)}<//>
+      <${StateTags} bucket=${bucket} isBrief=${isFiles} />
       <div class="row">${"bytes" in bucket && html`<${Size} bucket=${bucket} />`}
         ${bucket.versioning && view === "files" && hasBin(bucket, at) && button("trash", "versions.deleted", "deleted", { at })}
         ${isFiles && tabs.length > 1 && button("settings", "bucket.open_settings", tabs.at(-1))}</div>

@@ -15,6 +15,7 @@ import { affectedText } from "./lifecycle.js";
 import { nameOf } from "./name.js";
 import { ModeChoice } from "./object-lock.js";
 import { useUsage } from "./versions/usage.js";
+import { daysOf } from "./versions/versioning.js";
 
 const VAULT_DAYS = 30;
 
@@ -97,6 +98,7 @@ function PrefixDialog({ bucket, keys, close, done }) {
 
 function VaultDialog({ bucket, keys, close, done }) {
   const before = bucket.objectLock?.defaultRetention;
+  const kept = bucket.versioning ? daysOf(bucket.lifecycleRules ?? []) : 0;
   const usage = useUsage(bucket.versioning ? [bucket] : []);
   const current = bucket.presetKeys?.find((grant) => grant.access === "vault");
   const [chosen, setChosen] = useState(current?.accessKeyId ?? "");
@@ -109,7 +111,7 @@ function VaultDialog({ bucket, keys, close, done }) {
     <${FormDialog} title=${t("presets.vault")} danger=${mode === "COMPLIANCE"} close=${close} submit=${submit}>
       <p>${t("presets.vault_hint")} ${!bucket.objectLock && t("lock.enable_hint")}</p>
       <${Field} label=${t("presets.days")} hint=${t("presets.days_hint")} name="days" type="number" min="1" step="1" required
-        defaultValue=${before ? before.days ?? before.years * 365 : VAULT_DAYS} />
+        defaultValue=${before ? before.days ?? before.years * 365 : kept < Infinity ? Math.max(kept, VAULT_DAYS) : ""} />
       <${ModeChoice} mode=${mode} setMode=${setMode} />
       <${KeyChoice} keys=${keys} chosen=${chosen} setChosen=${setChosen} offerNew=${!current} />
       <${OtherKeys} bucket=${bucket} chosen=${chosen} />

@@ -34,10 +34,11 @@ function Row({ buckets, reload, children }) {
 export function SpaceSummary({ detail: { account, bucketId } }) {
   const detail = { account, bucketId };
   const result = useQuery((signal) => fetchSpace(signal, detail), []);
+  const link = html`<a class="button" href=${to("buckets", "space", detail)}>${t("space.free")}</a>`;
   return html`<${QueryResult} result=${result}>${(
     all,
   ) => html`<div class="spread">${usageText(sumOf(all))}
-    <a class="button" href=${to("buckets", "space", detail)}>${t("space.free")}</a></div>`}<//>`;
+    ${sumOf(all).oldBytes > 0 && link}</div>`}<//>`;
 }
 
 export function Space({ query }) {

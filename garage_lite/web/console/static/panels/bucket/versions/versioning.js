@@ -17,7 +17,7 @@ const isBinRule = (rule) =>
   oldOf(rule) &&
   !oldOf(rule).NewerNoncurrentVersions &&
   Object.values(filterOf(rule)).every((each) => each === "");
-const daysOf = (rules) =>
+export const daysOf = (rules) =>
   Math.min(...rules.filter(isBinRule).map((rule) => oldOf(rule).NoncurrentDays));
 
 /** Return the rules with another number of days, which may be Infinity. All else in them stays. */
@@ -59,7 +59,7 @@ export function Versioning({ bucket, reload }) {
   return html`<section class="card stack"><h2>${t("versions.keep")}</h2>
     ${versioning !== "Enabled" && warn(t(versioning ? "versions.is_suspended" : "versions.is_off"))}
     <${QueryResult} result=${usage}>${(counts) => usageText({ ...counts, bytes: bucket.bytes ?? 0 })}<//>
-    ${vault ? html`<p>${t("versions.is_vault")} ${rules.filter(isBinRule).map(describeRule)}</p>` : form}
+    ${vault ? html`<p>${t("versions.is_vault")} ${shown && t("presets.old_versions", { n: shown })}</p>` : form}
     ${others.map((rule) => warn(t("versions.rule", { rule: describeRule(rule) })))}</section>`;
 }
 
