@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from garage_lite.core.model.lifecycle import ABORT_DAYS, KEPT_DAYS
+from garage_lite.core.model.lifecycle import ABORT_DAYS, KEPT_DAYS, bin_document, build_document
 from garage_lite.core.text.normalize import plain
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.handlers.presets import VAULT_DAYS
 from garage_lite.web.admin.operations import perform
 from garage_lite.web.admin.protocol.errors import AdminError
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from garage_lite.web.admin.api.buckets import (
         ApiBucketKeyPerm,
         CorsRule,
-        LifecycleRule,
         UpdateBucketRequestBody,
         UpdateBucketWebsiteAccess,
     )
@@ -56,16 +56,6 @@ WEBSITE_CACHE_SECONDS: Final = 10
 ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
 """These applications hide single objects from the website with the ACL `private`."""
 VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
-_ABORT_RULE: Final[LifecycleRule] = {
-    "Status": "Enabled",
-    "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": ABORT_DAYS},
-}
-_EXPIRY_RULE: Final[LifecycleRule] = {
-    **_ABORT_RULE,
-    "ID": "expire-old-versions",
-    "NoncurrentVersionExpiration": {"NoncurrentDays": KEPT_DAYS},
-    "Expiration": {"ExpiredObjectDeleteMarker": True},
-}
 
 
 @step("connect")
@@ -138,10 +128,11 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
     if vault:
         return (await perform(admin, ops.CreateVault({"globalAlias": name})))["key"]["accessKeyId"]
     enabled: BucketAccessSwitchRequest = {"bucketId": bucket["id"], "enabled": True}
+    rules = build_document([{"enabled": True, "abort_days": ABORT_DAYS}])
     if purpose in VERSIONED_PURPOSES:
         await perform(admin, ops.SetBucketVersioning(enabled))
-    rule = _EXPIRY_RULE if purpose in VERSIONED_PURPOSES else _ABORT_RULE
-    await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": {"lifecycleRules": [rule]}}))
+        rules = bin_document()
+    await admin.buckets.configure(bucket_id(bucket["id"]), {"lifecycle": rules})
     if purpose in ACL_PURPOSES:
         await perform(admin, ops.SetBucketObjectAcls(enabled))
     if purpose in PUBLIC_PURPOSES:
