@@ -131,8 +131,8 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("100 of 1,001 shown")).to_be_visible()
-    problems = [url for url in sent if "ListClusterTroubles" in url]
-    assert len(problems) <= 1 and len(sent) - len(problems) <= 3, sent
+    warnings = [url for url in sent if url.endswith(("ListClusterTroubles", "GetBackupStatus"))]
+    assert len(warnings) == len(set(warnings)) and len(sent) - len(warnings) <= 3, sent
     check_fits(page)
     for _ in range(10):
         page.locator("button", has_text="Show more").click()

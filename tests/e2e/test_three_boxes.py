@@ -149,7 +149,8 @@ def see_why_the_port_stays_closed(page: Page) -> None:
 def check_versioning(page: Page) -> None:
     open_bucket(page, "settings")
     page.get_by_role("link", name=t("pages.protection")).click()
-    expect(page.get_by_text(t("versions.is_enabled"))).to_be_visible()
+    expect(page.get_by_label(t("versions.keep_for"))).to_have_value("30")
+    expect(page.get_by_text(t("exposure.tag_enabled"), exact=True)).to_be_visible()
 
 
 def delete(page: Page, name: str) -> None:

@@ -28,6 +28,7 @@ export function Shell() {
   const [name, ...rest] = names.includes(parts[0]) ? parts : [names[0]];
   // A single box has its node under Advanced. So has a cluster on a phone, which lacks the room.
   const listed = names.filter((each) => each !== "nodes" || user.inCluster);
+  const warnings = query.get("at") ? [fetchWarning] : [fetchWarning, fetchBackupWarning]; // Folders need the room.
   const current = listed.includes(name) ? name : "advanced";
   return html`
     <div class="frame">
@@ -44,7 +45,7 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1">${user.offline && html`<${OfflineBanner} ...${offlineState()} />`}
-        ${name === "buckets" && !user.offline && [fetchWarning, fetchBackupWarning].map((find) => html`<${Attention} find=${find} />`)}
+        ${name === "buckets" && !user.offline && warnings.map((find) => html`<${Attention} find=${find} />`)}
         <${Page} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} Panel=${PANELS[name].Panel} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
     </div>`;
