@@ -66,7 +66,9 @@ def test_a_full_quota_is_shown_on_every_node_and_after_a_restart(tmp_path, monke
         assert bob.ask("GET", "/api/full-quotas") == {"own": False, "shared": False}
         first.stop()
         first.start()
-        assert "The quota of zoe has refused an upload" in first.cli("troubles")
+        cluster.until(lambda: first.connections() == 2)
+        (trouble,) = first.asked("ListClusterTroubles")["troubles"]
+        assert (trouble["kind"], trouble["detail"]["account"]) == ("quota_full", "zoe")
         second.asked("UpdateAccount", {"name": "zoe", "noQuota": True})
         until(lambda: not away.ask("GET", "/api/full-quotas")["own"], 90)
 

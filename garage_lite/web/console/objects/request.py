@@ -48,10 +48,11 @@ def object_handler(handler: Handler) -> Handler:
         except (CallerError, Unavailable, S3Error) as error:
             s3_error = as_s3_error(error)
             cause = None if isinstance(error, S3Error) else cause_of(error)
-            cause = cause or ("disk_full" if "disk full" in s3_error.message else None)
             shown = dict(AdminError(s3_error.code, s3_error.message, cause).as_json())
             if isinstance(error, AccountQuotaExceeded):
                 shown["advice"] = error.advice
+            elif "disk full" in s3_error.message:  # It may be another node's.
+                shown["isDiskFull"] = True
             ctx.request[NOTE] = s3_error.code
             response = as_json(shown, s3_error.status)
             response.headers.update(error_headers(s3_error))

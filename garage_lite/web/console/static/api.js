@@ -17,6 +17,7 @@ export class ApiError extends Error {
 
   get text() {
     if (hasText(`error.${this.coded?.cause}`)) return t(`error.${this.coded.cause}`, { advice: serverText(this.coded.advice ?? "") });
+    if (this.coded?.isDiskFull) return t("error.disk_full");
     if (this.coded?.messageCode) return serverText(this.message);
     if (this.code === "ServiceUnavailable") return t("error.unavailable", { why: serverText(this.message).replace(/\.?$/, ".") });
     const key = `error.${this.code}`;
