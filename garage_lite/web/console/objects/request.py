@@ -13,6 +13,7 @@ from aiohttp import web
 from garage_lite.core.errors import (
     AccountQuotaExceeded,
     CallerError,
+    DiskFull,
     KeyTooLong,
     NoSuchBucket,
     Unavailable,
@@ -51,7 +52,7 @@ def object_handler(handler: Handler) -> Handler:
             shown = dict(AdminError(s3_error.code, s3_error.message, cause).as_json())
             if isinstance(error, AccountQuotaExceeded):
                 shown["advice"] = error.advice
-            elif "disk full" in s3_error.message:  # It may be another node's.
+            elif isinstance(error, DiskFull):
                 shown["isDiskFull"] = True
             ctx.request[NOTE] = s3_error.code
             response = as_json(shown, s3_error.status)
