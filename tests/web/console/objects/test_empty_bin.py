@@ -129,13 +129,13 @@ def test_the_bin_says_when_each_file_goes(node):
         }
 
     amy, bucket = with_space(node, "amy")
-    store(amy, bucket, "a", "log", "trip/1", "trip/tmp/2", deleted=True)
+    store(amy, bucket, "a", "log", "trip/1", "trip/raw/2", deleted=True)
     store(amy, bucket, "large", body=bytes(100), deleted=True)
     assert days_left() == dict.fromkeys(["a", "log", "trip/", "large"], 30)
     rules = [
         rule(1, {}, "Disabled"),
         rule(2, {}, NewerNoncurrentVersions=1),
-        rule(3, {"Prefix": "trip/tmp/"}),
+        rule(3, {"Prefix": "trip/raw/"}),
         rule(4, {"And": {"Prefix": "l", "ObjectSizeLessThan": 50}}),
         rule(5, {"ObjectSizeGreaterThan": 50}),
     ]
