@@ -53,6 +53,8 @@ COMMANDS: Final = (
         BUCKET,
         Option(("--to",), _TIME_EXAMPLES, "TIME", required=True),
         value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
+        flag("--keep-new", "Keep the files that were added since"),
+        flag("--originals", "Give files the names and dates that they had, even beyond a quota"),
         flag("--yes", "Restore; without this, only show a preview"),
         shows=True,
         examples=(

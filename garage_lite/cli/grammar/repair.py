@@ -86,6 +86,7 @@ COMMANDS: Final = (
         value_option("--cluster-key-file", "FILE", "Cluster key file, for SSE-S3 objects"),
         value_option("--from-backup", "DEST", "Read this backup instead of a node", kind="file"),
         value_option("--to", "TIME", "Use the newest generation at or before this time"),
+        flag("--history", "Take the state at exactly that time, from old versions too"),
         BANDWIDTH,
         run="local.export:export",
         shows=True,

@@ -10,6 +10,7 @@ import os
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict
+from functools import partial
 from typing import Final, TextIO
 
 from garage_lite.cli import INTERRUPTED
@@ -173,6 +174,8 @@ async def _open_source(
     values, name = context.values, context.values["bucket"]
     if values["from_backup"] is None and values["bandwidth"] is not None:
         raise CommandFailed("--bandwidth needs --from-backup")
+    if values["history"] and (values["to"] is None or values["all_versions"]):
+        raise CommandFailed("--history needs --to, and cannot be combined with --all-versions")
     if values["from_backup"] is not None:
         return await _open_backup(context, stack, output)
     if values["to"] is not None:
@@ -218,8 +221,10 @@ async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
     from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
+    from garage_lite.core.store.restore_plan import RestorePoint
     from garage_lite.services.backup.files.export_source import backup_source
-    from garage_lite.services.backup.generations import choose, shown_time
+    from garage_lite.services.backup.files.past import generations_around, past_source
+    from garage_lite.services.backup.generations import choose, format_utc
     from garage_lite.services.backup.host import Host
     from garage_lite.services.backup.opening.connect import open_repository
     from garage_lite.web.admin.protocol.fields import format_date
@@ -235,12 +240,23 @@ async def _open_backup(
     if location.is_folder:
         await in_thread(_check_outside, values["dir"], [location.address], "the backup")
     repository = await stack.enter_async_context(open_repository(host, location))
-    generation = choose(repository.root, at_ms=at_ms, partial=True)
-    made, made_at = shown_time(generation), format_date(generation.summary.made_ms)
+    if at_ms is None or not values["history"]:
+        generation = choose(repository.root, at_ms=at_ms, partial=True)
+        at_ms = generation.summary.made_ms
+    made, made_at = format_utc(at_ms), format_date(at_ms)
     output.source = {"kind": "backup", "destination": location.address, "madeAt": made_at}
     output.line(f"Exporting {name} from the backup in {location.address}, as of {made}.")
     output.progress.show("Reading the metadata")
-    return await stack.enter_async_context(backup_source(repository, generation, name, keys))
+    read = partial(backup_source, repository, name=name, keys=keys)
+    if not values["history"]:
+        return await stack.enter_async_context(read(generation))
+    around, point = (
+        generations_around(repository.root, at_ms, name),
+        RestorePoint(b"", at_ms, originals=True),
+    )
+    source = await stack.enter_async_context(past_source(read, around, point))
+    source.bucket.warnings += source.shortfall
+    return source
 
 
 def _named_keys(path: str) -> KeyFile:

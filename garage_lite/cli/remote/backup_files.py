@@ -39,7 +39,8 @@ _PENDING: Final = (
 def _generation(context: Context) -> BrowseBackupRequest:
     to_ms = time_ms(context.values["to"])
     to = None if to_ms is None else format_date(to_ms)
-    return {"destination": address_of(context.values["dest"]), "to": to}
+    request: BrowseBackupRequest = {"destination": address_of(context.values["dest"]), "to": to}
+    return {**request, "history": True} if context.values["history"] else request
 
 
 async def _listing(api: Api, request: BrowseBackupRequest) -> BackupListing:
@@ -59,7 +60,9 @@ async def browse(context: Context, api: Api) -> None:
     bucket, prefix = context.values["bucket"], context.values["prefix"]
     request: BrowseBackupRequest = {**_generation(context), "bucket": bucket, "prefix": prefix}
     found = await _listing(api, request)
-    print(f"Generation of {format_time(found['madeAt'])}")
+    print("State at" if "history" in request else "Generation of", format_time(found["madeAt"]))
+    for warning in found.get("warnings", ()):
+        print_warning(warning)
     if bucket is None:
         context.json.show(found)
         listed = sorted(
@@ -120,9 +123,8 @@ async def restore_files(context: Context, api: Api) -> None:
     found = await _listing(api, {**request, "prefix": chr(sys.maxunicode)})
     name = values["into"] or values["bucket"]
     target, is_new = await _target_bucket(api, name, None if values["into"] else found["bucketId"])
-    print(
-        printable(f"Restoring into {name} from the generation of {format_time(found['madeAt'])}.")
-    )
+    origin = "as it was at" if values["history"] else "from the generation of"
+    print(printable(f"Restoring into {name} {origin} {format_time(found['madeAt'])}."))
     wanted: RestoreFromBackupRequest = {
         "destination": request["destination"],
         "to": found["madeAt"],
@@ -132,6 +134,8 @@ async def restore_files(context: Context, api: Api) -> None:
         "prefix": values["prefix"],
         "overwrite": values["overwrite"],
     }
+    if values["history"]:
+        wanted["history"] = True
     job = await api.call(ops.RestoreFromBackup(wanted), named=False)
     job = await wait_for_job(
         api,

@@ -50,6 +50,9 @@ async def restore(context: Context, api: Api) -> None:
         "prefix": values["prefix"],
         "confirm": values["yes"],
     }
+    flags = [each for each in ("--keep-new", "--originals") if values[each[2:].replace("-", "_")]]
+    if flags:  # An older node refuses the fields.
+        request |= {"keepNew": values["keep_new"], "originals": values["originals"]}
     try:
         job = await api.call(ops.RestoreBucket(request), named=False)
     except CommandFailed as error:
@@ -60,10 +63,10 @@ async def restore(context: Context, api: Api) -> None:
     if not (job["restored"]["objects"] or job["deleted"]["objects"]):
         print("\nThere is nothing to change.")
     elif job["preview"]:
-        words = ["bucket", "restore", values["bucket"], "--to", job["to"]]
+        words = ["bucket", "restore", values["bucket"], "--to", job["to"], *flags]
         words += [f"--prefix={job['prefix']}"] if job["prefix"] else []
         print(f"\nNothing was changed. To restore, run:\n  {_command(*words, '--yes')}")
-    else:
+    elif not values["originals"]:
         earlier = format_time(job["startedAt"])
         print(f"\nNo version was removed. To undo this, restore to a time just before {earlier}.")
 

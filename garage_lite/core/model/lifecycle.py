@@ -61,6 +61,8 @@ class LifecycleDocument(TypedDict):
     rules: list[LifecycleRule]
 
 
+EMPTIED: Final = "emptied"
+"""The entry of `Bucket.documents` with the time at which the bin was last emptied."""
 KEPT_DAYS: Final = 30
 """How long a bucket with a bin keeps deleted and replaced files."""
 ABORT_DAYS: Final = 7

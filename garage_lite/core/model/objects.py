@@ -48,7 +48,8 @@ STORAGE_CLASS_HEADER: Final = "x-amz-storage-class"
 """The stored header that holds the storage class, unless that is STANDARD. The class is only a
 label, since all objects are stored alike. An older node returns it like any stored header."""
 MOVED: Final = "moved"
-"""The attribute of a delete marker whose object was moved to another name."""
+"""The attribute of a delete marker whose object was moved to another name: True, or the dates of
+that version and of its last rename before."""
 DELETED_BY_JOB: Final = "job"
 """The attribute of a delete marker that holds the creation time of the job that wrote it. It only
 groups the rows of the bin (core/store/versions/deletions.py), so an older node may ignore it."""

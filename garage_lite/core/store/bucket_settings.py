@@ -284,6 +284,7 @@ IMPORT_RECORD: Final = "import"
 NEEDS: Final[dict[str, Needs]] = {setting.name: setting.needs for setting in SETTINGS} | {
     access.ACL_GENERATION: _always(Feature.ACL_GENERATIONS),
     CREATOR: _always(Feature.ACCOUNTS),
+    lifecycle.EMPTIED: _always(Feature.ACCESS_CONTROL),
     IMPORT_RECORD: _always(Feature.ACCESS_CONTROL),
     vault.IS_VAULT: _always(Feature.OBJECT_LOCK),
     vault.FORMER_PERIODS: _always(Feature.OBJECT_LOCK),

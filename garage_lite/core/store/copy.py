@@ -129,6 +129,8 @@ class CopyRequest:
     """Lifts S3's limit on the size of the source."""
     is_restore: bool = False
     """Whether the owner makes an earlier version current, with that version's encryption."""
+    ignores_quota: bool = False
+    """Whether a copy that shares its source's blocks may exceed a quota."""
     writer: str | None = None
     """See `with_writer`."""
     with_thumbnail: bool = False
@@ -225,7 +227,7 @@ class Copies:
                 return await self._copy_by_rewriting(request, source, headers, algorithm, above)
         meta = ObjectMeta(headers, kept, encryption)
         is_inline = source.kind is VersionKind.INLINE
-        is_exempt = request.is_restore and may_hold_locks(request.bucket)
+        is_exempt = request.ignores_quota or (request.is_restore and may_hold_locks(request.bucket))
         async with (
             self._reporting_loss(request.source, source),
             self._storage.quotas.reserving(

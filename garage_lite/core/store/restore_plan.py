@@ -6,6 +6,9 @@ Only versions that still exist are known, so a removed version is as if it had n
 A restore undoes no rename. If a later rename has joined the versions of several files, the file
 that had the key's name at the time decides. If none had it, the one that kept its name longest
 does, since the others were renamed onto it.
+
+A restore of the `originals` also brings back a file that was renamed and overwritten, as by
+ransomware, under the name that it had (see `original_key`).
 """
 
 from __future__ import annotations
@@ -19,10 +22,11 @@ from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.former_names import FormerName, digest_of, name_at
-from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.file_dates import with_file_date
+from garage_lite.core.model.former_names import FormerName, digest_of, key_at, name_at
+from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
-from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion, writer_of
+from garage_lite.core.model.objects import MOVED, RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.model.tags import from_attributes
@@ -32,6 +36,8 @@ from garage_lite.core.text.plurals import format_count
 RESTORED_FROM: Final = "restored-from"
 """An attribute of a restored version whose ETag differs from its source's: the source's
 timestamp."""
+ORIGINAL_SINCE: Final = "original-since"
+"""An attribute of a version that was restored from another key: the date of its source."""
 CLOCK_TOLERANCE_MS: Final = 60_000
 """The clocks of healthy nodes differ by less."""
 
@@ -41,12 +47,21 @@ class RestorePoint(NamedTuple):
 
     prefix: bytes
     to_ms: int
+    keeps_new: bool = False
+    """Whether the files that were added since stay."""
+    originals: bool = False
+    """Whether files get back the names and dates that they had."""
 
 
 class KeyHistory(NamedTuple):
     current: VersionEntry
     then: VersionEntry | None
     """The version that was current at the time, or None if the key had none."""
+    is_newest_data: bool = False
+    """Whether only delete markers lie above `then`."""
+    has_left: bool = False
+    """Whether the version of that time has been renamed without its history, so that `then` is
+    an older one."""
 
 
 class RestoreAction(Enum):
@@ -94,6 +109,9 @@ class HistoryReader:
         self._until_ms = 0
         """When that file gave up its name."""
         self._last_name: str | None = None
+        self._newest_data: VersionEntry | None = None
+        self._moved_ms = 0
+        """The date of the version that the key had at the time, if that has been moved since."""
 
     @property
     def is_within_key(self) -> bool:
@@ -108,6 +126,12 @@ class HistoryReader:
                 if self._pending is not None:
                     decided.append(self._decide(None))
                 self._key, self._pending = entry.key, entry
+                self._newest_data, self._moved_ms = None, 0
+            if not entry.is_marker:
+                self._newest_data = self._newest_data or entry
+            elif isinstance(dates := entry.attributes.get(MOVED), list):
+                is_of_then = max(dates) <= self._to_ms < entry.mtime_ms
+                self._moved_ms = dates[0] if is_of_then else self._moved_ms
             if self._pending is not None and entry.mtime_ms <= self._to_ms:
                 name = name_at(entry.attributes, self._to_ms)
                 if name is None or self._had_this_name(entry, name):
@@ -130,16 +154,40 @@ class HistoryReader:
     def _decide(self, own: VersionEntry | None) -> KeyHistory:
         assert self._pending is not None
         then = own if own is not None and not own.is_marker else self._renamed or own
-        history = KeyHistory(self._pending, then)
+        has_left = (then.mtime_ms if then else 0) < self._moved_ms
+        history = KeyHistory(self._pending, then, then is self._newest_data, has_left)
         self._pending, self._renamed, self._until_ms, self._last_name = None, None, 0, None
         return history
 
 
-def action_for(history: KeyHistory) -> RestoreAction:
-    current, then = history
-    if then is None or then.is_marker:
-        return RestoreAction.KEEP if current.is_marker else RestoreAction.DELETE
-    return RestoreAction.KEEP if then == current else RestoreAction.COPY
+def original_key(history: KeyHistory, point: RestorePoint) -> bytes:
+    """Return the key under which `then` comes back.
+
+    A file that was only renamed keeps its new name, unless that looks like the name of a temporary
+    copy (core/store/files/saving.py). It stays in its folder, since another has other readers.
+    """
+    current, then = history[:2]
+    if not point.originals or then is None or then.is_marker:
+        return current.key
+    note, key = then.attributes.get(RENAMED_BY), key_at(then.attributes, then.key, point.to_ms)
+    is_displaced = then != current or (note and note[2])
+    return key if is_displaced and key.startswith(point.prefix) else then.key
+
+
+def action_for(
+    history: KeyHistory, point: RestorePoint, *, is_copied: bool = False
+) -> RestoreAction:
+    """With `is_copied`, return what is left to do once all copies are made."""
+    current, then = history[:2]
+    if point.originals and history.has_left:
+        return RestoreAction.KEEP  # The key that has the version now restores it.
+    is_renamed = original_key(history, point) != current.key
+    if then is None or then.is_marker or (is_renamed and is_copied):
+        is_original = (current.attributes.get(ORIGINAL_SINCE) or point.to_ms + 1) <= point.to_ms
+        stays = current.is_marker or point.keeps_new or is_original
+        return RestoreAction.KEEP if stays else RestoreAction.DELETE
+    is_done = is_copied or (then == current and not is_renamed)
+    return RestoreAction.KEEP if is_done else RestoreAction.COPY
 
 
 def restored_acl(bucket: Bucket, then: ObjectVersion) -> str | None:
@@ -159,7 +207,8 @@ def is_equivalent(bucket: Bucket, current: ObjectVersion, then: ObjectVersion) -
         same_content
         and acl_of(bucket, current) in acls
         and (current.meta.encryption is not None or then.meta.encryption is None)
-        and sorted(current.headers) == sorted(then.headers)
+        and sorted(current.headers)
+        in map(sorted, (then.headers, with_file_date(then.headers, then.mtime_ms)))
         and from_attributes(current.attributes) == from_attributes(then.attributes)
     )
 
@@ -200,6 +249,14 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
             )
             found.append(RestoreWarning("lifecycle", message))
             break
+    # An earlier rule may have kept versions for as little as a day.
+    removed_ms = max(emptied_ms(bucket), bucket.lifecycle.timestamp_us // 1000 - DAY_MS)
+    if removed_ms > point.to_ms and not found:
+        message = (
+            "The bin was emptied or the lifecycle rules were changed after that time, so versions"
+            " from that time may be gone."
+        )
+        found.append(RestoreWarning("removed", message))
     if _versioning_set_us(bucket) // 1000 > point.to_ms:
         message = (
             "Versioning or Object Lock was last set after that time. If versioning was not enabled"
@@ -207,6 +264,11 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
         )
         found.append(RestoreWarning("versioning", message))
     return found
+
+
+def emptied_ms(bucket: Bucket) -> int:
+    """Return when the bin or the old versions were last emptied, or 0."""
+    return bucket.documents.get(EMPTIED) or 0
 
 
 def _versioning_set_us(bucket: Bucket) -> int:

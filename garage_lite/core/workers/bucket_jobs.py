@@ -161,6 +161,10 @@ class BucketJob(ABC):
     def _tally(self, action: str) -> KeyTally:
         return self.report.tallies.setdefault(action, KeyTally())
 
+    def _count_restored(self, key: bytes, size: int, *, replaces: bool) -> None:
+        for action in ("restored", "replaced") if replaces else ("restored",):
+            self._tally(action).add(key, size)
+
     async def _step(self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
         """Take a step, unless the job is canceled. Repeat it while it raises Unavailable."""
         await asyncio.sleep(0)  # The reads of a single node may never wait.

@@ -1,8 +1,9 @@
 """Restores a bucket or prefix to its state at an earlier time, as a background job.
 
 A job reads the versions one page at a time. It adds a copy of the earlier version or a delete
-marker to each key that has changed, and removes nothing. A preview does the same without writing.
-`core/store/restore_plan.py` makes the decisions.
+marker to each key that has changed, and removes no content. A restore of the originals takes a
+deleted file out of the bin instead, which needs no space. A preview does the same without writing.
+`core/store/restore_plan.py` makes the decisions, and each is authorized for the job's principal.
 
 Delete markers are added in a second pass, so that on a full disk they can't use up the room that
 the copies need.
@@ -16,11 +17,18 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import DiskFull, GarageLiteError, Unavailable
+from garage_lite.core.errors import CallerError, DiskFull, GarageLiteError, Unavailable
+from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.confirmation import LATER
-from garage_lite.core.model.object_lock.configuration import LockMode, default_retention
+from garage_lite.core.model.confirmation import LATER, Write
+from garage_lite.core.model.object_lock.configuration import (
+    LockMode,
+    default_retention,
+    may_hold_locks,
+)
 from garage_lite.core.model.vault import former_locks
+from garage_lite.core.store.files.principal import Kind, Principal
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.restore_plan import (
     CLOCK_WARNING,
@@ -33,13 +41,15 @@ from garage_lite.core.store.restore_plan import (
     check_versioning,
     is_equivalent,
     may_be_later,
+    original_key,
     warnings_for,
 )
-from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current
+from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current, undelete
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
 
+ADMINISTRATOR: Final = Principal(Kind.ADMINISTRATOR, None)
 PAGE_VERSIONS: Final = 500
 _CONCURRENT_KEYS: Final = 8
 _ATTEMPTS: Final = 5
@@ -69,11 +79,21 @@ class RestoreJob(BucketJob):
     busy_message = "Another restore of this bucket is running."
 
     def __init__(
-        self, services: JobServices, bucket: Bucket, point: RestorePoint, *, preview: bool
+        self,
+        services: JobServices,
+        bucket: Bucket,
+        point: RestorePoint,
+        *,
+        preview: bool,
+        by: Principal = ADMINISTRATOR,
     ) -> None:
-        """Raises NotAllowedHere or InvalidArgument."""
+        """Raises AccessDenied, NotAllowedHere or InvalidArgument."""
         request = {"prefix": point.prefix.decode(errors="replace"), "to_ms": point.to_ms}
+        options = {"keeps_new": point.keeps_new, "originals": point.originals, "account": by.id}
+        request |= {name: value for name, value in options.items() if value}
         super().__init__(services, bucket.id, request, preview)
+        self._files = Files(services, by, bucket)
+        self._files.rights.require_list(point.prefix, LIST_VERSIONS)
         check_versioning(bucket)
         check_point(bucket, point, self.report.started_ms)
         self.point = point
@@ -99,7 +119,9 @@ class RestoreJob(BucketJob):
         while True:
             after = partial(read, key_marker=marker.key, version_marker=marker.version_id)
             page = await self._step(partial(after, limit=PAGE_VERSIONS), _ATTEMPTS)
-            histories = iter(reader.feed(page.entries, is_last=page.next is None))
+            scope = self._files.rights.listable(self.point.prefix, LIST_VERSIONS)
+            shown = (each for each in page.entries if scope.shows(each.key))
+            histories = iter(reader.feed(shown, is_last=page.next is None))
             await gather_or_cancel([self._drain(histories) for _ in range(_CONCURRENT_KEYS)])
             self.job.check_canceled()
             if page.next is None:
@@ -108,19 +130,21 @@ class RestoreJob(BucketJob):
 
     async def _drain(self, histories: Iterator[KeyHistory]) -> None:
         while not self.job.is_canceled and (history := next(histories, None)):
-            await self._restore_key(history)
+            first, last = (action_for(history, self.point, is_copied=b) for b in (False, True))
+            is_deletion = last is RestoreAction.DELETE
+            self._has_deletions |= is_deletion and not self.is_preview
+            if first is not RestoreAction.DELETE and not self._is_second_pass:
+                await self._restore_key(history, first)
+                self.report.examined += 1
+            if is_deletion and (self.is_preview or self._is_second_pass):
+                await self._restore_key(history, last)
+                self.report.examined += first is last
 
-    async def _restore_key(self, history: KeyHistory) -> None:
+    async def _restore_key(self, history: KeyHistory, action: RestoreAction) -> None:
         """Restore one key, or report why not. Raises the errors that would recur for every key."""
-        current, then = history
-        action = action_for(history)
-        now_ms = self._services.clock.now_ms()
+        current, now_ms = history.current, self._services.clock.now_ms()
         if may_be_later(current, self.point.to_ms, now_ms) and CLOCK_WARNING not in self.warnings:
             self.warnings.append(CLOCK_WARNING)
-        is_late = action is RestoreAction.DELETE and not self.is_preview
-        if is_late != self._is_second_pass:
-            self._has_deletions |= is_late
-            return
         if action is not RestoreAction.KEEP:
             await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
         try:
@@ -130,16 +154,15 @@ class RestoreJob(BucketJob):
             bucket = await self._step(confirm, _ATTEMPTS)
         # A write made with this state removes no version, even if versioning is suspended now.
         check_versioning(bucket)
-        is_recent = self.confirmed.is_recent(current, self._services.clock)
         try:
-            if is_recent and action is not RestoreAction.KEEP and not self.is_preview:
-                self.report.add_failure(current.key, LATER)
-            elif action is RestoreAction.DELETE:
+            if action is RestoreAction.DELETE:
+                self._refuse_later(current)
+                await self._files.require_delete(current.key)
                 if not self.is_preview:
                     await self._services.objects.delete(bucket, current.key)
                 self.deleted.add(current.key, current.size)
-            elif then and action is RestoreAction.COPY and await self._copy(bucket, history):
-                self.restored.add(then.key, then.size)
+            elif action is RestoreAction.COPY:
+                await self._bring_back(bucket, history)
             elif not current.is_marker:
                 self.report.unchanged += 1
         except DiskFull as error:
@@ -148,7 +171,14 @@ class RestoreJob(BucketJob):
             self.report.add_failure(current.key, error.message)
             if not self.is_preview:
                 self.log.warning("%s: cannot restore %r: %s", self.name, current.key, error.message)
-        self.report.examined += 1
+
+    def _refuse_later(self, newest: Write | None) -> None:
+        if (
+            newest
+            and not self.is_preview
+            and self.confirmed.is_recent(newest, self._services.clock)
+        ):
+            raise CallerError(LATER)
 
     def _no_space(self, bucket: Bucket) -> str:
         """Say what is left to do. A purge is no help with versions in compliance mode."""
@@ -157,16 +187,31 @@ class RestoreJob(BucketJob):
         what = _NO_SPACE_FOR_MARKERS if self._is_second_pass else _NO_SPACE
         return f"{what} {_MAKE_ROOM if is_final else _PURGE}"
 
-    async def _copy(self, bucket: Bucket, history: KeyHistory) -> bool:
-        """Make the earlier version current. Return False if the current one is equivalent."""
-        objects, (current, then) = self._services.objects, history
+    async def _bring_back(self, bucket: Bucket, history: KeyHistory) -> None:
+        """Make the earlier version current, unless the current one is equivalent."""
+        services, point, (current, then) = self._services, self.point, history[:2]
         assert then is not None
+        objects, files, key = services.objects, self._files, original_key(history, point)
         source = await objects.head(bucket.id, then.key, then.version_id)
-        if not current.is_marker and current.size == then.size:
-            newest = await objects.head(bucket.id, then.key, current.version_id)
-            if is_equivalent(bucket, newest, source):
-                return False
-        check_copyable(source)
-        if not self.is_preview:
-            await copy_to_current(objects, self._services.copies, bucket, then.key, source)
-        return True
+        await files.authorize_copy(
+            then.key, source, files, key, version_id=then.version_id, keeps_acl=True
+        )
+        is_own, exists = key == then.key, not current.is_marker
+        newest = None
+        if not is_own or (exists and current.size == then.size):
+            newest = await objects.newest(bucket.id, key)
+            exists = newest is not None and newest.has_data
+            if newest and exists and is_equivalent(bucket, newest, source):
+                self.report.unchanged += 1
+                return
+        self._refuse_later(newest or (current if is_own else None))
+        if point.originals and is_own and history.is_newest_data and not may_hold_locks(bucket):
+            if not (self.is_preview or await undelete(services.listing, objects, bucket, key)):
+                raise CallerError(LATER)
+        elif self.is_preview:
+            check_copyable(source)
+        else:
+            original = key if point.originals else None
+            await copy_to_current(objects, services.copies, bucket, then.key, source, original)
+        if not (point.originals and key.endswith(b"/")):  # People count only files.
+            self._count_restored(key, then.size, replaces=exists)

@@ -3,7 +3,7 @@
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.backup.files.job import NodeFileRestore
-from garage_lite.services.backup.files.restore import FileRequest
+from garage_lite.services.backup.files.request import FileRequest
 from tests.services.backup.schedules import FRIEND
 
 

@@ -18,7 +18,7 @@ from garage_lite.core.workers.block.presence import is_needed
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.files.job import NodeFileRestore
-from garage_lite.services.backup.files.restore import FileRequest
+from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.sources.source import stopped_node
 from tests.objects import get, put

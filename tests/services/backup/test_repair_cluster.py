@@ -9,7 +9,7 @@ from garage_lite.core.health.losses import LossKind
 from garage_lite.core.text.coded import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files.job import NodeFileRestore
-from garage_lite.services.backup.files.restore import FileRequest
+from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.service import BackupService
 from tests.objects import get
 from tests.services.backup.cluster_world import change_objects, host_of, started

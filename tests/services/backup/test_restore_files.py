@@ -11,7 +11,8 @@ from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.services.backup.files import browsing
-from garage_lite.services.backup.files.restore import FileRequest, FileRestoreJob
+from garage_lite.services.backup.files.request import FileRequest
+from garage_lite.services.backup.files.restore import FileRestoreJob
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import tables
 from tests.objects import put

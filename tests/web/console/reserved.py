@@ -5,7 +5,7 @@ ADMIN_OPERATIONS = """
     CancelFriendCopy
     AcceptLosses AddFriend AddNotificationRule AdmitClusterNode AllowBucketAccount AllowBucketKey
     AllowBucketKeyPrefix ApplyClusterLayout BrowseBackup CancelBackupRestore CancelBucketPurge
-    CancelBucketRestore CancelImport CheckDomain CheckForUpdate CheckReachability
+    CancelImport CheckDomain CheckForUpdate CheckReachability
     CleanupIncompleteUploads ClusterLayoutSkipDeadNodes CompactMetadata ConfirmBackupPassphrase
     EndTrialRestore ChangeBackupPassphrase ConnectClusterNodes CreateAccount CreateAdminToken
     CreateMetadataSnapshot CreateMirror CreateRecoveryKit CreateVault DeleteAccount DeleteAdminToken
@@ -19,14 +19,14 @@ ADMIN_OPERATIONS = """
     GetUpdateStatus GetWorkerInfo GetWorkerVariable GiveUpClusterKey ImportClusterKeys
     ImportFriendBackup ExportFriendBackup ImportKey InspectObject InstallUpdate InviteClusterNode
     InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens ListBackupGenerations
-    ListBackupRestores ListBlockErrors ListBucketPurges ListBucketRestores ListClusterEvents
+    ListBackupRestores ListBlockErrors ListBucketPurges ListClusterEvents
     ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends ListImportSourceBuckets
     AcknowledgeUndervoltage
     AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk ListImports ListKeys ListLosses
     ListMirrors ListNotificationRules ListNotificationTargets ListRecoveryKits ListWorkers
     MarkClusterKeysSaved PreviewBucketPurge PreviewClusterLayoutChanges PreviewLostNodeRemoval
     PurgeBlocks PurgeBucketWrites RemoveBucketKeyPreset RemoveClusterNode RemoveFriend
-    RemoveLostNodes RemoveNotificationRule RenewCertificates ResetAccount RestoreBucket
+    RemoveLostNodes RemoveNotificationRule RenewCertificates ResetAccount PreviewBackupRestore
     RestoreFromBackup RetryBlockResync RevertClusterLayout RevokeClusterInvitation RotateClusterKey
     SendTestAlert SendTestHeartbeat SetAccountAdministrator SetBackupSchedule SetBucketEncryption
     SetBucketMaxRetention SetBucketObjectAcls SetBucketObjectLock SetBucketPolicy SetBucketPublic

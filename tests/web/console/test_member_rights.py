@@ -50,6 +50,8 @@ ON_BUCKETS = {
     "DeleteBucket": None,
 }
 ON_KEYS = {"GetKeyInfo": None, "GetKeyLastUse": None, "UpdateKey": {"name": "x"}, "DeleteKey": None}
+ON_RESTORES = ["RestoreBucket", "ListBucketRestores", "CancelBucketRestore"]
+"""test_going_back.py checks who may use them."""
 OTHERS = "ListBuckets ListBucketsInfo GetBucketInfo CreateBucket ListKeysInfo CreateKey"
 
 
@@ -69,7 +71,7 @@ def home(node):
 
 
 def test_every_operation_and_route_has_a_rule():
-    ruled = [*ADMIN_OPERATIONS.split(), *OTHERS.split(), *ON_BUCKETS, *ON_KEYS]
+    ruled = [*ADMIN_OPERATIONS.split(), *OTHERS.split(), *ON_BUCKETS, *ON_KEYS, *ON_RESTORES]
     assert sorted(ruled) == sorted(OPERATIONS)
     levels = {
         "ADMIN": ADMIN_ROUTES,
@@ -85,7 +87,7 @@ def test_the_declarations_give_members_no_more():
     assert rules.keys().isdisjoint(ADMIN_OPERATIONS.split())
     when_full = {name for name, rule in rules.items() if rule.when_full}
     removals = {"RemoveBucketAlias", "EmptyBucket", "DeleteBucket", "DeleteKey"}
-    assert when_full == {*removals, "SetBucketVersioning"}
+    assert when_full == {*removals, *ON_RESTORES, "SetBucketVersioning"}
     changed = {each.json_name for each in SETTINGS if each.member_action}
     assert changed == {"websiteConfig", "websiteCacheSeconds", "corsRules", "lifecycleRules"}
 

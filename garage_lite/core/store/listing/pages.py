@@ -76,6 +76,22 @@ class VersionEntry(NamedTuple):
     timestamp: VersionTimestamp = VersionTimestamp(0, 0, VersionId(b""))
 
 
+def version_entry(key: bytes, version: ObjectVersion, is_latest: bool) -> VersionEntry:
+    return VersionEntry(
+        key,
+        version.version_id,
+        not version.has_data,
+        is_latest,
+        version.size,
+        version.etag,
+        version.parts,
+        version.mtime_ms,
+        storage_class_of(version.meta.headers),
+        version.attributes,
+        version.timestamp,
+    )
+
+
 class ListMarker(NamedTuple):
     """Start of the next page of objects: `objects(..., after=mark.key, inclusive=...)`."""
 
@@ -317,18 +333,5 @@ class VersionPageBuilder:
             self._last = VersionListMarker(self._group, None)
             self.resume = self._key_range.past_common_prefix(self._group)
             return
-        entry = VersionEntry(
-            self._name,
-            version.version_id,
-            not version.has_data,
-            is_latest,
-            version.size,
-            version.etag,
-            version.parts,
-            version.mtime_ms,
-            storage_class_of(version.meta.headers),
-            version.attributes,
-            version.timestamp,
-        )
-        self.page.entries.append(entry)
+        self.page.entries.append(version_entry(self._name, version, is_latest))
         self._last = VersionListMarker(self._name, version.timestamp.text)

@@ -40,6 +40,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.former_names import renamed_ms
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
     DELETED_BY_JOB,
@@ -236,7 +237,8 @@ class _Deletion:
         if wanted.is_move and moved and not moved.null:
             versioning = Versioning.ENABLED  # A null marker would remove an older null version.
         if wanted.is_move and versioning is Versioning.ENABLED:
-            attributes = attributes.set(MOVED, True, 0)
+            dates = [moved.mtime_ms, renamed_ms(moved.attributes)] if moved else True
+            attributes = attributes.set(MOVED, dates, 0)
         elif wanted.job_ms is not None and self._versioning is Versioning.ENABLED:
             attributes = attributes.set(DELETED_BY_JOB, wanted.job_ms, 0)
         marker = ObjectVersion(

@@ -6,6 +6,7 @@ from itertools import takewhile
 
 from garage_lite.core.errors import CallerError, NotAllowedHere, PreconditionFailed
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.store.copy import Copies, CopyRequest, CopySource
 from garage_lite.core.store.listing.service import Listing
@@ -13,6 +14,7 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import (
+    ORIGINAL_SINCE,
     RESTORED_FROM,
     check_versioning,
     restored_acl,
@@ -29,25 +31,37 @@ def check_copyable(source: ObjectVersion) -> None:
 
 
 async def copy_to_current(
-    objects: Objects, copies: Copies, bucket: Bucket, key: bytes, source: ObjectVersion
+    objects: Objects,
+    copies: Copies,
+    bucket: Bucket,
+    key: bytes,
+    source: ObjectVersion,
+    original_key: bytes | None = None,
 ) -> None:
-    """Add a copy of a version as the current one, with its headers, tags, ACL and encryption."""
+    """Add a copy of a version as the current one, with its headers, tags, ACL and encryption.
+
+    With `original_key`, the copy gets that key and the file's date, and may exceed a quota.
+    """
+    target, dated = original_key or key, with_file_date(source.headers, source.mtime_ms)
     check_versioning(bucket)
     check_copyable(source)
     request = CopyRequest(
         CopySource(bucket.id, key, source.version_id, authorize=None),
         bucket,
-        key,
-        headers=source.headers,
+        target,
+        headers=dated if original_key else source.headers,
         acl=restored_acl(bucket, source),
         sse_s3=source.meta.encryption is not None,
         any_size=True,
         is_restore=True,
+        ignores_quota=bool(original_key),
     )
     copy, _ = await copies.copy_object(request)
+    place = bucket.id, target, copy.version_id
     if copy.etag_text != source.etag_text:
-        origin = source.timestamp.text
-        await objects.set_attribute(bucket.id, key, copy.version_id, RESTORED_FROM, origin)
+        await objects.set_attribute(*place, RESTORED_FROM, source.timestamp.text)
+    if target != key:
+        await objects.set_attribute(*place, ORIGINAL_SINCE, source.mtime_ms)
 
 
 def marker_removal(key: bytes, version_id: str) -> DeleteKey:

@@ -27,7 +27,12 @@ from garage_lite.core.hlc import date_of
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.file_dates import Headers
-from garage_lite.core.model.former_names import FORMER_NAMES, with_former_name
+from garage_lite.core.model.former_names import (
+    FILE_NAMES,
+    FORMER_NAMES,
+    with_file_name,
+    with_former_name,
+)
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE, rules_for
 from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, RETENTION
 from garage_lite.core.model.objects import (
@@ -195,6 +200,8 @@ def copy_of(
     }
     names = with_former_name(version.attributes, request.source, now_ms)
     entries[FORMER_NAMES], meta = Lww(now_us, names), version.meta
+    if file_names := with_file_name(version.attributes, request.source, request.target):
+        entries[FILE_NAMES] = Lww(now_us, file_names)
     if request.options.renamed_by:
         entries[RENAMED_BY] = Lww(now_us, list(request.options.renamed_by))
     if request.options.headers and version.has_data:
@@ -225,7 +232,7 @@ def with_later_changes(copy: ObjectVersion, version: ObjectVersion) -> ObjectVer
 
     Only a compare-and-set changes a lock. A new lock keeps the origin from being removed instead.
     """
-    skipped = (*_NOT_CARRIED, RETENTION, LEGAL_HOLD, RELEASED)
+    skipped = (*_NOT_CARRIED, FILE_NAMES, RETENTION, LEGAL_HOLD, RELEASED)
     entries = version.attributes.entries
     changes: LwwMap[Any] = LwwMap({name: entries[name] for name in entries if name not in skipped})
     return copy._replace(attributes=copy.attributes.merge(changes))

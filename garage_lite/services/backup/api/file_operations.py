@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
+from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.services.backup.api.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -66,6 +67,8 @@ def _generation_fields(
     request: BrowseBackupRequest | RestoreFromBackupRequest,
 ) -> tuple[str, int | None]:
     to = request.get("to")
+    if request.get("history") and not (to and request.get("bucket")):
+        raise bad_request(coded("restore.no_time", "The history needs a bucket and a time."))
     return request["destination"], None if to is None else parse_date_ms(to)
 
 
@@ -83,7 +86,7 @@ async def browse(context: AdminContext, request: BrowseBackupRequest) -> BackupL
         raise bad_request("The continuation token is not valid.") from None
     await import_in_thread("files.browsing")
     backups = context.services.require(BACKUPS)
-    wanted = destination, to_ms, bucket, prefix, start
+    wanted = destination, to_ms, bucket, prefix, start, bool(request.get("history"))
     work = partial(_listing, backups, *wanted)
     found = await backups.listings.result(wanted, work, POLL_SECONDS if poll else None)
     return {"isPending": True} if found is None else found
@@ -96,8 +99,9 @@ async def _listing(
     bucket: str | None,
     prefix: str,
     start: bytes,
+    history: bool,
 ) -> BackupListing:
-    from garage_lite.services.backup.files.browsing import list_buckets, list_folder
+    from garage_lite.services.backup.files.browsing import list_buckets, list_folder, list_past
     from garage_lite.services.backup.generations import choose
     from garage_lite.services.backup.left_out import left_out_of
     from garage_lite.services.backup.opening.connect import open_repository
@@ -108,6 +112,9 @@ async def _listing(
             backups.browsing(destination) as location,
             open_repository(backups.host, location, trust_cache=True) as repository,
         ):
+            if history and bucket and to_ms is not None:
+                page = await list_past(repository, to_ms, bucket, prefix.encode(), start)
+                return {"madeAt": format_date(to_ms), "warnings": page.warnings, **_page_json(page)}
             generation = choose(repository.root, at_ms=to_ms, partial=True)
             made_at = format_date(generation.summary.made_ms)
             if bucket is None:
@@ -149,6 +156,19 @@ def _page_json(page: Page) -> BackupListing:
 
 @changes(ops.RestoreFromBackup, password=True)
 async def restore_files(context: AdminContext, request: RestoreFromBackupRequest) -> BackupRestore:
+    return await _start(context, request, preview=False)
+
+
+@reads(ops.PreviewBackupRestore, post=Body.WHOLE)
+async def preview_restore(
+    context: AdminContext, request: RestoreFromBackupRequest
+) -> BackupRestore:
+    return await _start(context, request, preview=True)
+
+
+async def _start(
+    context: AdminContext, request: RestoreFromBackupRequest, *, preview: bool
+) -> BackupRestore:
     destination, to_ms = _generation_fields(request)
     source, target = request["bucket"], request["bucketId"]
     key, prefix = request.get("key"), request.get("prefix")
@@ -163,11 +183,14 @@ async def restore_files(context: AdminContext, request: RestoreFromBackupRequest
     address = (await backups.location(destination)).address
     await import_in_thread("files.job")
     from garage_lite.services.backup.files.job import NodeFileRestore
-    from garage_lite.services.backup.files.restore import FileRequest
+    from garage_lite.services.backup.files.request import FileRequest
 
-    files = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite)
+    folder = request.get("newFolder")
+    options = bool(request.get("history")), bool(request.get("keepReplaced")), folder
+    files = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite, *options)
+    files.check(context.catalog, bucket)
     jobs = await context.bucket_jobs.get()
-    job = NodeFileRestore(backups, jobs.services, bucket.id, files)
+    job = NodeFileRestore(backups, jobs.services, bucket.id, files, preview)
     return await _restore_json(context, jobs.start(job))
 
 
@@ -178,7 +201,8 @@ async def list_restores(
     bucket = request.get("bucketId")
     wanted = None if bucket is None else existing_bucket(context, bucket).id
     reports = (await context.bucket_jobs.get()).of(wanted, RESTORE_KIND)
-    return [await _restore_json(context, each) for each in reports]
+    shown = [each for each in reports if request.get("previews") or not each.is_preview]
+    return [await _restore_json(context, each) for each in shown]
 
 
 @changes(ops.CancelBackupRestore, password=False)
@@ -193,7 +217,7 @@ async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRe
     status = job_json(report)
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
     position = (job.current_report() if job else report).position
-    address = report.request["destination"]
+    address, to_ms = report.request["destination"], report.request.get("to_ms")
     if report.can_continue and context.services.require(BACKUPS).record.find(address):
         status["state"], status["error"] = "running", None  # The node is starting.
     shown: BackupRestore = {
@@ -209,6 +233,12 @@ async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRe
         "isPaused": job is not None and job.is_paused,
         "waitingFor": (job.waiting_for or None) if job else None,
         "namesFile": position.get("names_file"),
+        "replaced": tally_json(report, "replaced"),
+        "preview": report.is_preview,
+        "prefix": report.request["prefix"],
+        "to": None if to_ms is None else format_date(to_ms),
+        "newFolder": report.request.get("new_folder"),
+        "generations": [format_date(each) for each in position.get("generations", ())],
     }
     if "notSent" not in report.tallies:
         del shown["notSent"]

@@ -245,7 +245,7 @@ def _restore(context: AdminContext, address: str) -> BackupDestinationRestore:
     if progress is None and (jobs := context.bucket_jobs.loaded) is not None:
         for report in jobs.of(None, RESTORE_KIND):
             job = cast("NodeFileRestore | None", jobs.running(report))
-            if job is not None and job.request.destination == address:
+            if job is not None and not job.is_preview and job.request.destination == address:
                 progress, is_paused = job.amounts, job.is_paused
                 if job.waiting_for:
                     progress = progress._replace(phase="connect")

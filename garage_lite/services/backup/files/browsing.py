@@ -17,13 +17,16 @@ from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.core.store.restore_plan import RestorePoint
 from garage_lite.services.backup.files.copied_rows import CopiedRows
 from garage_lite.services.backup.files.export_source import (
     WHERE,
     BackupExportSource,
+    backup_source,
     open_rows,
     refuse_left_out,
 )
+from garage_lite.services.backup.files.past import generations_around, past_source
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
@@ -55,6 +58,7 @@ class Page:
     """The key ranges on this page whose rows can't be read."""
     not_sent: set[bytes] = field(default_factory=set)
     """The objects whose data an unfinished first backup had not sent."""
+    warnings: list[str] = field(default_factory=list)
 
 
 async def list_buckets(repository: Repository, generation: Generation) -> dict[BucketId, list[str]]:
@@ -88,6 +92,21 @@ async def list_folder(
         page.damage = [text for e in cursor.lost if (text := e.describe_objects(page.bucket))]
         if generation.is_checkpoint:
             await _find_not_sent(repository, generation, rows, page)
+    return page
+
+
+async def list_past(
+    repository: Repository, at_ms: int, name: str, prefix: bytes, start: bytes
+) -> Page:
+    """Like `list_folder`, for any time. Each page reads the rows of all subfolders."""
+    read = partial(
+        backup_source, repository, name=name, keys=ClusterKeys(), prefix=prefix, with_data=False
+    )
+    point = RestorePoint(prefix, at_ms, originals=True)
+    async with past_source(read, generations_around(repository.root, at_ms, name), point) as source:
+        warnings = [*source.shortfall, *source.bucket.warnings]
+        page = Page(source.bucket.id, damage=source.lost_objects, warnings=warnings)
+        await _fill(page, source.first_row, prefix, start)
     return page
 
 

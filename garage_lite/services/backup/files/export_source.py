@@ -86,6 +86,11 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         row = rowkeys.object_row(prefix, entry.version.timestamp)
         return any(e.may_hide_newer(row) for e in self._lost) or super().may_be_outdated(entry)
 
+    def version_at(self, key: bytes, stamp: rowkeys.VersionTimestamp) -> ObjectVersion:
+        """Return a version that has been listed. This blocks."""
+        row = rowkeys.object_row(rowkeys.object_prefix(self.bucket.id, key), stamp)
+        return ObjectVersion.decode(stamp, self._rows.get(row) or b"")
+
     def _locate(self, block: BlockHash) -> tuple[BlockHash]:
         return (block,)
 
@@ -186,11 +191,13 @@ async def backup_source(
     prefix: bytes = b"",
     is_one_key: bool = False,
     after: bytes | None = None,
+    *,
+    with_data: bool = True,
 ) -> AsyncIterator[BackupExportSource]:
     """Provide the objects of a bucket whose keys start with `prefix`, or are equal to it.
 
     Those up to the key `after` may be left out. The backup's cluster keys are added to `keys`.
-    Raises ExportFailed or GarageLiteError.
+    Without `with_data`, objects can only be listed. Raises ExportFailed or GarageLiteError.
     """
     async with contextlib.AsyncExitStack() as stack:
         try:
@@ -201,7 +208,8 @@ async def backup_source(
             if isinstance(rows, CopiedRows):
                 start = listed if after is None else rowkeys.object_prefix(bucket, after)
                 await rows.copy(start, after_prefix(listed))
-                await rows.copy_data()
+                if with_data or generation.is_checkpoint:
+                    await rows.copy_data()
                 saved = saved_files(rows.manifest.settings)
             else:
                 saved = saved_files(await settings_of(repository, generation))

@@ -23,7 +23,8 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.workers.bucket_jobs import BucketReport, JobServices
 from garage_lite.services.backup.backends.waiting import FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS
-from garage_lite.services.backup.files.restore import FileRequest, FileRestoreJob, Position
+from garage_lite.services.backup.files.request import FileRequest
+from garage_lite.services.backup.files.restore import FileRestoreJob, Position
 from garage_lite.services.backup.location import NoBackup, Waiting
 from garage_lite.services.backup.opening.connect import Repository, open_repository
 from garage_lite.services.backup.read_progress import counting_reads
@@ -38,9 +39,16 @@ POLL_SECONDS: Final = 0.5
 
 class NodeFileRestore(FileRestoreJob):
     def __init__(
-        self, backups: BackupService, services: JobServices, target: BucketId, request: FileRequest
+        self,
+        backups: BackupService,
+        services: JobServices,
+        target: BucketId,
+        request: FileRequest,
+        preview: bool = False,
     ) -> None:
-        super().__init__(services, target, request, self._opened)
+        super().__init__(
+            services, target, request, self._browsed if preview else self._opened, preview
+        )
         self._backups, self._meter = backups, Meter(Progress("connect"))
         if (schedule := backups.record.find(request.destination)) is not None:
             self.position.paused_ms = schedule.paused_ms
@@ -106,11 +114,26 @@ class NodeFileRestore(FileRestoreJob):
             finally:
                 self.on_progress, self._meter = lambda _: None, Meter(Progress("connect"))
 
+    @contextlib.asynccontextmanager
+    async def _browsed(self) -> AsyncIterator[Repository]:
+        """A preview stops no backup, and waits for no disk."""
+        try:
+            async with (
+                self._backups.browsing(self.request.destination) as location,
+                open_repository(self._backups.host, location, trust_cache=True) as found,
+            ):
+                yield found
+        except (DestinationUnreachable, NoBackup) as error:
+            self._warn("unreachable", [error.message])
+            raise
+
     @property
     def _has_begun(self) -> bool:
         return self.position.made_ms is not None
 
     async def run(self) -> None:
+        if self.is_preview:
+            return await with_sound_cache(super().run)
         while True:
             while self.is_paused:  # noqa: ASYNC110
                 await asyncio.sleep(POLL_SECONDS)
@@ -144,7 +167,7 @@ class NodeFileRestore(FileRestoreJob):
             await asyncio.sleep(backoff(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS))
 
     async def _repair(self, blocks: list[BlockHash]) -> None:
-        if blocks:
+        if blocks and not self.is_preview:
             await self._backups.node.workers.backups.repair_now(self.request.destination, blocks)
 
     async def _save_skipped(self) -> None:
@@ -164,7 +187,7 @@ class NodeFileRestore(FileRestoreJob):
             self.position.names_file = path
 
         try:
-            if lines:
+            if lines and not self.is_preview:
                 await run_on_disk(files, directory, append)
         except OSError as error:
             self.log.error("%s: %s can't be written: %s", self.name, path, error)

@@ -1,4 +1,4 @@
-"""Copies the current objects of a backed-up bucket into a bucket of the running node, as a job.
+"""Copies the objects of a backed-up bucket into a bucket of the running node, as a job.
 
 These are ordinary conditional writes, so quotas, default encryption, default retention and
 notifications apply, and it works in a cluster. Nothing is deleted. A copy keeps its ETag, by which
@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, M
 from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from garage_lite.core.errors import (
     CallerError,
@@ -30,21 +30,26 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model import tags
+from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PRIVATE, with_acl
 from garage_lite.core.model.confirmation import LATER, Confirmation
+from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.file_paths import key_text
+from garage_lite.core.model.former_names import renamed_ms
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
-from garage_lite.core.records import pack, stored
+from garage_lite.core.records import pack
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.presence import absent_blocks, has_content
 from garage_lite.core.store.objects.reader import RowsGone
 from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
-from garage_lite.core.store.restore_plan import RestoreWarning
+from garage_lite.core.store.restore_plan import RestorePoint, RestoreWarning, check_versioning
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
 from garage_lite.services.backup.files.export_source import BackupExportSource, backup_source
+from garage_lite.services.backup.files.past import PastSource, generations_around, past_source
+from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.generations import choose, format_utc
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
@@ -61,6 +66,7 @@ from garage_lite.services.export.source import (
     prefetched_bytes,
 )
 
+Source = BackupExportSource | PastSource
 _CONCURRENT_OBJECTS: Final = 4
 _ATTEMPTS: Final = 5
 _REPAIR_BLOCKS: Final = 768
@@ -73,17 +79,6 @@ _KEPT: Final = "Some objects were written or deleted after the restore began, an
 _SSE_C: Final = (
     "it is encrypted with SSE-C; get it with `garage-lite export --from-backup --sse-c-key-file`"
 )
-
-
-@stored(as_array=False)
-class FileRequest(NamedTuple):
-    destination: str
-    to_ms: int | None
-    bucket: str
-    """The bucket's name or id in the backup."""
-    prefix: str
-    is_one_key: bool
-    overwrite: bool
 
 
 class _BackupBody:
@@ -115,7 +110,8 @@ class Position:
 
     backup: str = ""
     made_ms: int | None = None
-    """The backup's id and the time of the generation, once it has been opened."""
+    """The backup's id and the time of the generation, once it has been opened. With `history` it
+    is the requested time, so that an older release refuses to continue from a wrong generation."""
     after: str | None = None
     """The last key that was begun."""
     unfinished: list[str] = field(default_factory=list)
@@ -128,6 +124,8 @@ class Position:
     """The file that names all objects which were not restored, if there are any."""
     confirmed: Confirmation | None = None
     """Version 0.4.0 stored only the time of the start."""
+    generations: list[int] = field(default_factory=list)
+    """With `history`, the times of the generations."""
 
     def is_done(self, key: bytes) -> bool:
         is_begun = self.after is not None and key.hex() <= self.after
@@ -148,8 +146,9 @@ class FileRestoreJob(BucketJob):
         target: BucketId,
         request: FileRequest,
         open_backup: Callable[[], AbstractAsyncContextManager[Repository]],
+        preview: bool = False,
     ) -> None:
-        super().__init__(services, target, pack(request), preview=False)
+        super().__init__(services, target, pack(request), preview)
         self.request, self._open_backup = request, open_backup
         self.position: Position = Position(confirmed=self.confirmed)
         self.on_progress: Callable[[Progress], None] = lambda _: None
@@ -178,42 +177,55 @@ class FileRestoreJob(BucketJob):
     async def _repair(self, blocks: list[BlockHash]) -> None:
         """Have the nodes restore these blocks. Without a running backup service, none can."""
 
-    def _generation(self, repository: Repository) -> Generation:
-        position, root, address = self.position, repository.root, self.request.destination
+    def _generations(self, repository: Repository) -> list[Generation]:
+        position, root, request = self.position, repository.root, self.request
+        address = request.destination
         if position.made_ms is None:
-            generation = choose(root, at_ms=self.request.to_ms, partial=True)
-            position.backup, position.made_ms = root.id, generation.summary.made_ms
-            return generation
+            if request.history and request.to_ms is not None:
+                around = generations_around(root, request.to_ms, request.bucket)
+                position.generations = [each.summary.made_ms for each in around]
+                position.made_ms = request.to_ms
+            else:
+                position.made_ms = choose(root, at_ms=request.to_ms, partial=True).summary.made_ms
+            position.backup = root.id
         # A backup of format 1 gets its id when it is converted.
         if position.backup not in ("", root.id) and repository.location.is_folder:
             raise DestinationUnreachable(
                 f"{address} now holds another backup. Connect the disk that was there before."
             )
-        for generation in root.generations:
-            if generation.summary.made_ms == position.made_ms:
-                return generation
-        raise BackupFailed(
-            f"{address} no longer has the generation from {format_utc(position.made_ms)}, with"
-            " which this restore began. Restore from another one; what is restored stays."
+        held = {each.summary.made_ms: each for each in reversed(root.generations)}
+        wanted = position.generations or [position.made_ms]
+        for made_ms in set(wanted) - set(held):
+            raise BackupFailed(
+                f"{address} no longer has the generation from {format_utc(made_ms)}, with which"
+                " this restore began. Restore from another one; what is restored stays."
+            )
+        return [held[each] for each in wanted]
+
+    def _source(self, repository: Repository) -> AbstractAsyncContextManager[Source]:
+        request, position, generations = self.request, self.position, self._generations(repository)
+        prefix, made_ms = request.prefix.encode(), position.made_ms or 0
+        read = partial(
+            backup_source,
+            repository,
+            name=request.bucket,
+            keys=ClusterKeys(),
+            prefix=prefix,
+            is_one_key=request.is_one_key,
+            with_data=not self.is_preview,
         )
+        if generations[0].summary.made_ms != made_ms:
+            point = RestorePoint(prefix, made_ms, originals=not request.is_one_key)
+            return past_source(read, generations, point)
+        first = min(position.unfinished, default=position.after)
+        return read(generations[0], after=None if first is None else bytes.fromhex(first))
 
     async def run(self) -> None:
         """Continue from the position."""
-        request, position = self.request, self.position
-        first = min(position.unfinished, default=position.after)
+        request = self.request
         try:
-            async with (
-                self._open_backup() as repository,
-                backup_source(
-                    repository,
-                    self._generation(repository),
-                    request.bucket,
-                    ClusterKeys(),
-                    request.prefix.encode(),
-                    request.is_one_key,
-                    None if first is None else bytes.fromhex(first),
-                ) as source,
-            ):
+            async with self._open_backup() as repository, self._source(repository) as source:
+                self._warn("history", source.shortfall if isinstance(source, PastSource) else ())
                 self._warn("damaged", source.lost_objects)
                 self._warn("incomplete", [*source.bucket.damage, *source.bucket.warnings])
                 await self._restore_all(source)
@@ -224,9 +236,11 @@ class FileRestoreJob(BucketJob):
                 "A part of the backup's list of objects can't be read. Everything else was"
                 " examined. An earlier generation may have the rest."
             )
-        if request.is_one_key and not self.report.examined:
+        if self.report.examined or self.is_preview:
+            return
+        if request.is_one_key:
             raise InvalidArgument(f"This generation has no object with the key {request.prefix}.")
-        if request.prefix and not self.report.examined:
+        if request.prefix:
             raise InvalidArgument(
                 f"This generation has no object with a key that starts with {request.prefix}."
             )
@@ -242,9 +256,7 @@ class FileRestoreJob(BucketJob):
         self.report.add_failure(key, reason)
         self.skipped.append(f"{key_text(key)}: {reason}")
 
-    async def _remaining(
-        self, source: BackupExportSource
-    ) -> AsyncGenerator[Entry | DamagedEntry, None]:
+    async def _remaining(self, source: Source) -> AsyncGenerator[Entry | DamagedEntry, None]:
         """Yield one entry for each key that is not done, and whose object exists or may exist."""
         last = None
         async with aclosing(entries(source)) as listed:
@@ -254,7 +266,7 @@ class FileRestoreJob(BucketJob):
                 if is_first and has_data and not self.position.is_done(entry.key):
                     yield entry
 
-    async def _restore_all(self, source: BackupExportSource) -> None:
+    async def _restore_all(self, source: Source) -> None:
         total = self.position.done_bytes
         async for entry in self._remaining(source):
             total += _size_of(entry)
@@ -271,9 +283,7 @@ class FileRestoreJob(BucketJob):
                     size = 0
         await self._restore_batch(source, batch)
 
-    async def _restore_batch(
-        self, source: BackupExportSource, batch: deque[Entry | DamagedEntry]
-    ) -> None:
+    async def _restore_batch(self, source: Source, batch: deque[Entry | DamagedEntry]) -> None:
         unseen = deque(each for each in batch if isinstance(each, Entry))
         needed, absent, position = list[Entry](), list[BlockHash](), self.position
         self._damaged.clear()
@@ -283,7 +293,7 @@ class FileRestoreJob(BucketJob):
                 entry = unseen.popleft()
                 current = await self._step(partial(self._examine, entry.key, absent), _ATTEMPTS)
                 is_same = current is not None and current.etag_text == entry.version.etag_text
-                if current is None or (self.request.overwrite and not is_same):
+                if current is None or (self.request.takes_changed and not is_same):
                     needed.extend([entry] if prefetched_bytes(entry.version) else [])
 
         async def work() -> None:
@@ -303,7 +313,7 @@ class FileRestoreJob(BucketJob):
 
         await gather_or_cancel(compare() for _ in range(_CONCURRENT_OBJECTS))
         await self._repair(absent)
-        await source.prefetch(needed)
+        await source.prefetch([] if self.is_preview else needed)
         await gather_or_cancel(work() for _ in range(_CONCURRENT_OBJECTS))
         await self._save_skipped()
 
@@ -332,12 +342,12 @@ class FileRestoreJob(BucketJob):
         self._reading[key] = size
         self.on_progress(self.amounts)
 
-    async def _restore(self, source: BackupExportSource, entry: Entry | DamagedEntry) -> None:
+    async def _restore(self, source: Source, entry: Entry | DamagedEntry) -> None:
         """Restore one object, or report why not. Raises the errors that would recur for all."""
         if isinstance(entry, DamagedEntry):
             return self._fail(entry.key, entry.reason)
         try:
-            await self._step(lambda: self._copy(source, entry), _ATTEMPTS)
+            await self._step(lambda: self._copy(source, entry, entry.key), _ATTEMPTS)
         except (PreconditionFailed, NoSuchKey):
             self._fail(entry.key, "a client changed it during the restore")
         except (NoSuchBucket, QuotaExceeded):
@@ -351,51 +361,76 @@ class FileRestoreJob(BucketJob):
         except Unreadable as error:
             self._fail(entry.key, str(error))
 
-    async def _copy(self, source: BackupExportSource, entry: Entry) -> None:
-        services, (key, saved) = self._services, entry[:2]
+    def _is_state_of_then(
+        self, source: Source, newest: ObjectVersion, saved: ObjectVersion
+    ) -> bool:
+        """Return whether the key was last changed after the backup, but before the chosen time."""
+        is_own = isinstance(source, PastSource) and source.bucket.id == self.bucket
+        changed_ms = max(newest.mtime_ms, renamed_ms(newest.attributes))
+        return is_own and saved.mtime_ms < changed_ms <= (self.request.to_ms or 0)
+
+    async def _copy(self, source: Source, entry: Entry, key: bytes) -> None:
+        services, request, saved = self._services, self.request, entry.version
         newest = await services.objects.newest(self.bucket, key)
         current = newest if newest and newest.has_data else None
-        is_doubtful = source.may_be_outdated(entry)
-        is_later = newest and self.confirmed.is_before(newest, services.clock)
-        if newest and is_later and newest.etag_text != saved.etag_text:
+        is_same, was_damaged = (
+            bool(current and current.etag_text == saved.etag_text),
+            key in self._damaged,
+        )
+        storage = services.objects.storage
+        is_whole = not (current and was_damaged) or await has_content(storage, self.bucket, current)
+        if is_same and is_whole and was_damaged:
+            return self._tally("restored").add(key, saved.size)
+        if newest and is_whole and (is_same or self._is_state_of_then(source, newest, saved)):
+            self.report.unchanged += newest.has_data
+            return
+        if request.new_folder and key == entry.key and not is_same:
+            return await self._copy(source, entry, request.in_new_folder(key))
+        if newest and not is_same and self.confirmed.is_before(newest, services.clock):
             self._warn("later", [_KEPT])
             self.skipped.append(f"{key_text(key)}: {LATER}")
             return self._tally("kept").add(key, newest.size)
-        if current is not None:
-            is_same, was_damaged = current.etag_text == saved.etag_text, key in self._damaged
-            storage = services.objects.storage
-            is_whole = not was_damaged or await has_content(storage, self.bucket, current)
-            if is_same and is_whole and was_damaged:
-                return self._tally("restored").add(key, current.size)
-            if is_same and is_whole:
-                self.report.unchanged += 1
-                return
-            if not (is_same or self.request.overwrite):
-                if not is_whole:
-                    raise Unreadable(_DIFFERS)
-                return self._tally("kept").add(key, current.size)
-            if is_doubtful and not is_same:
-                raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
+        is_doubtful, replaces = source.may_be_outdated(entry), current is not None and not is_same
+        if current and replaces and not (request.overwrite or request.keeps_replaced):
+            if not is_whole:
+                raise Unreadable(_DIFFERS)
+            return self._tally("kept").add(key, current.size)
+        if is_doubtful and replaces:
+            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
+        await self._write(source, entry, key, current)
+        if not (request.history and key.endswith(b"/")):  # People count only files.
+            self._count_restored(key, saved.size, replaces=replaces)
+        if is_doubtful:
+            self.skipped.append(f"{key_text(key)}: restored, but it may be out of date or deleted")
+
+    async def _write(
+        self, source: Source, entry: Entry, key: bytes, current: ObjectVersion | None
+    ) -> None:
+        services, saved = self._services, entry.version
         if saved.meta.needs_customer_key:
             raise Unreadable(_SSE_C)
         bucket = await services.catalog.confirmed_bucket(self.bucket)
+        if current and self.request.keeps_replaced:
+            check_versioning(bucket)
         chunks = (await source.read(entry, False, None)).chunks
         assert isinstance(chunks, AsyncGenerator)
+        acl = PRIVATE if saved.attributes.get(ACL_ATTRIBUTE) == PRIVATE else None  # For websites.
+        attributes = tags.initial_attributes(tags.from_attributes(saved.attributes))
         request = PutRequest(
             bucket,
             key,
-            _BackupBody(saved, chunks, partial(self._note_read, key)),
-            saved.headers,
+            _BackupBody(saved, chunks, partial(self._note_read, entry.key)),
+            with_file_date(saved.headers, saved.mtime_ms)
+            if self.request.history
+            else saved.headers,
             guard=WriteCondition(if_version=current) if current else WriteCondition("*"),
-            attributes=tags.initial_attributes(tags.from_attributes(saved.attributes)),
+            attributes=with_acl(attributes, bucket, acl),
             sse_s3=saved.meta.encryption is not None,
             origin=ImportOrigin(services.clock.now_ms(), (saved.etag, saved.parts)),
         )
         async with aclosing(chunks):
-            await services.objects.put(request)
-        self._tally("restored").add(key, saved.size)
-        if is_doubtful:
-            self.skipped.append(f"{key_text(key)}: restored, but it may be out of date or deleted")
+            if not self.is_preview:
+                await services.objects.put(request)
 
 
 def _size_of(entry: Entry | DamagedEntry) -> int:

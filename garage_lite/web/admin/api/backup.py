@@ -25,6 +25,8 @@ class BrowseBackupRequest(TypedDict):
     poll: NotRequired[bool | None]
     """True to get `isPending` after 3 seconds, and then repeat the request. The node keeps
     reading."""
+    history: NotRequired[bool | None]
+    """True to list a bucket as it was at exactly `to`, which `madeAt` then repeats"""
 
 
 class BackupBucket(TypedDict):
@@ -70,6 +72,8 @@ class BackupListing(TypedDict, total=False):
     """Only with `poll`, and then the only field: the node is still reading the backup"""
     damage: list[str]
     """The key ranges of this page that can't be read"""
+    warnings: NotRequired[list[str]]
+    """With `history`, why objects may be missing"""
 
 
 class RestoreFromBackupRequest(TypedDict):
@@ -89,6 +93,12 @@ class RestoreFromBackupRequest(TypedDict):
     """Only keys that start with this"""
     overwrite: NotRequired[bool | None]
     """True to replace the objects that differ from the backup"""
+    history: NotRequired[bool | None]
+    """True to restore the state at exactly `to`, also from old versions in the next generation"""
+    keepReplaced: NotRequired[bool | None]
+    """Like `overwrite`, but refused unless the bucket keeps what is replaced as a version"""
+    newFolder: NotRequired[str | None]
+    """Put missing and different objects into a subfolder with this name, and replace nothing"""
 
 
 class BackupRestore(BucketJobStatus):
@@ -116,6 +126,18 @@ class BackupRestore(BucketJobStatus):
     """A file on the node that names all objects that were skipped"""
     notSent: NotRequired[BucketRestoreTally]
     """The failed objects that an unfinished first backup had not sent"""
+    replaced: NotRequired[BucketRestoreTally]
+    """Those of `restored` that existed with other content"""
+    preview: NotRequired[bool]
+    """Whether the job only counts what a restore would change"""
+    prefix: NotRequired[str]
+    """The requested prefix or key"""
+    to: NotRequired[DateTime | None]
+    """The requested time"""
+    newFolder: NotRequired[str | None]
+    """The requested subfolder"""
+    generations: NotRequired[list[DateTime]]
+    """The generations that it reads, once the backup is open"""
 
 
 class ListBackupRestoresParameters(TypedDict, total=False):
@@ -123,6 +145,8 @@ class ListBackupRestoresParameters(TypedDict, total=False):
 
     bucketId: str
     """Bucket ID; without it, the restores into all buckets are listed"""
+    previews: bool
+    """True to include previews"""
 
 
 class BackupSchedule(TypedDict):

@@ -16,13 +16,17 @@ class RestoreBucketRequest(TypedDict):
     """Only keys that start with this"""
     confirm: NotRequired[bool | None]
     """True to restore; otherwise the job is a preview"""
+    keepNew: NotRequired[bool | None]
+    """True to keep the objects that were added since"""
+    originals: NotRequired[bool | None]
+    """True to give files the names and dates that they had, even beyond a quota"""
 
 
 class BucketRestoreWarning(TypedDict):
     """Garage Lite: a reason why versions from that time may be gone"""
 
     code: str
-    """`lifecycle`, `versioning`, `clock`, `rename` or `later`"""
+    """`lifecycle`, `removed`, `versioning`, `history`, `clock`, `rename`, `later` or another"""
     message: str
     """The reason in English"""
 
@@ -85,6 +89,8 @@ class BucketRestore(BucketJobStatus):
     """Objects that need no change"""
     restored: BucketRestoreTally
     """Objects that get a copy of their earlier version"""
+    replaced: NotRequired[BucketRestoreTally]
+    """Those of `restored` that existed with other content"""
     deleted: BucketRestoreTally
     """Objects that get a delete marker"""
 

@@ -423,6 +423,11 @@ RestoreFromBackup: Operation[backup.RestoreFromBackupRequest, backup.BackupResto
 
 Garage Lite only. A job belongs to the node that started it.
 """
+PreviewBackupRestore: Operation[backup.RestoreFromBackupRequest, backup.BackupRestore]
+"""Start to count what RestoreFromBackup would change
+
+Garage Lite only. ListBackupRestores with `previews` shows the result.
+"""
 ListBackupRestores: Operation[backup.ListBackupRestoresParameters, list[backup.BackupRestore]]
 """List the running and recent restores from a backup into a bucket, newest first
 

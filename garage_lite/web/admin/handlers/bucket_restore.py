@@ -4,19 +4,22 @@ belongs to the node that received the request."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.records import unpack
+from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.purge_plan import PurgeScope
 from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport, KeyTally
 from garage_lite.core.workers.bucket_purge import PurgeJob
-from garage_lite.core.workers.bucket_restore import RestoreJob
+from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreJob
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
+from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
@@ -38,17 +41,32 @@ def _audit_variant(fields: Mapping[str, Any]) -> str | None:
     return "preview" if "to" in fields and not fields.get("confirm") else None
 
 
-@changes(ops.RestoreBucket, password=False, audit_variant=_audit_variant)
+_OWN_JOBS: Final = MemberRule(Scope.RESTORE, when_full=True)
+MEMBER_JOBS_MAX: Final = 2
+"""One member must not take all places for running jobs."""
+
+
+@changes(ops.RestoreBucket, password=False, audit_variant=_audit_variant, members=_OWN_JOBS)
 async def restore_bucket(context: AdminContext, request: RestoreBucketRequest) -> BucketRestore:
     """Start a preview or, with `confirm`, a restore."""
-    bucket, to = request["bucketId"], request["to"]
+    return await start_restore(context, request, ADMINISTRATOR)
+
+
+async def start_restore(
+    context: AdminContext, request: RestoreBucketRequest, by: Principal
+) -> BucketRestore:
     prefix, confirm = request.get("prefix") or "", bool(request.get("confirm"))
-    point = RestorePoint(prefix.encode(), parse_date_ms(to))
-    jobs, latest = await context.bucket_jobs.get(), existing_bucket(context, bucket)
-    return _restore_json(jobs.start(RestoreJob(jobs.services, latest, point, preview=not confirm)))
+    options = bool(request.get("keepNew")), bool(request.get("originals"))
+    point = RestorePoint(prefix.encode(), parse_date_ms(request["to"]), *options)
+    jobs, latest = await context.bucket_jobs.get(), existing_bucket(context, request["bucketId"])
+    running = filter(jobs.running, jobs.of(None, RestoreJob.kind))
+    if sum(each.request.get("account") == by.id for each in running) >= MEMBER_JOBS_MAX:
+        raise bad_request(coded("restore.busy", "Wait until your other restores have ended."))
+    job = RestoreJob(jobs.services, latest, point, preview=not confirm, by=by)
+    return _restore_json(jobs.start(job))
 
 
-@reads(ops.ListBucketRestores)
+@reads(ops.ListBucketRestores, members=_OWN_JOBS)
 async def list_restores(
     context: AdminContext, request: ListBucketRestoresParameters
 ) -> list[BucketRestore]:
@@ -56,7 +74,7 @@ async def list_restores(
     return [_restore_json(job) for job in jobs]
 
 
-@changes(ops.CancelBucketRestore, password=False)
+@changes(ops.CancelBucketRestore, password=False, members=_OWN_JOBS)
 async def cancel_restore(
     context: AdminContext, request: CancelBucketRestoreRequest
 ) -> BucketRestore:
@@ -153,6 +171,7 @@ def _restore_json(job: BucketReport) -> BucketRestore:
         "preview": job.is_preview,
         **job_json(job),
         "restored": tally_json(job, "restored"),
+        "replaced": tally_json(job, "replaced"),
         "deleted": tally_json(job, "deleted"),
         "prefix": job.request["prefix"],
         "to": format_date(job.request["to_ms"]),

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from typing import TYPE_CHECKING, Final
 
+from garage_lite.core.errors import DiskFull, NotAllowedHere
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.lifecycle import EMPTIED
 from garage_lite.core.model.rowkeys import TIMESTAMP_BYTES
 from garage_lite.core.store.files.indexed import indexed_usage
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.restore_plan import emptied_ms
 from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Extent, Phase
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.api import ops
@@ -30,6 +34,8 @@ if TYPE_CHECKING:
         GetBucketVersionUsageParameters,
     )
     from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+
+log = logging.getLogger(__name__)
 
 EMPTYING_STEPS_MAX: Final = 40
 EMPTYING_US: Final = 2_000_000
@@ -130,6 +136,8 @@ async def empty_some(
         or await context.buckets.first_uploads(bucket.id, 1)
     )
     report = emptying.report
+    if report.versions and bucket.versioning.value != Versioning.OFF:
+        await _note_emptied(context, bucket, given.created_ms)
     return {
         "versions": report.versions,
         "bytes": report.size,
@@ -144,6 +152,15 @@ async def empty_some(
         "next": None if at is None else format_cursor(at.marker, at.phase + since),
         "empty": is_empty,
     }
+
+
+async def _note_emptied(context: AdminContext, bucket: Bucket, at_ms: int) -> None:
+    """Tell later restores that the versions do not reach back further."""
+    try:
+        if emptied_ms(bucket) != at_ms:
+            await context.buckets.configure(bucket.id, {EMPTIED: at_ms})
+    except (NotAllowedHere, DiskFull) as error:  # Freeing space must work nevertheless.
+        log.warning("Restores will not know that the bin was emptied: %s", error.message)
 
 
 def format_cursor(marker: VersionListMarker, state: object = "") -> str:

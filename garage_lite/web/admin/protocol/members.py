@@ -18,6 +18,8 @@ class Scope(Enum):
     """Like BUCKET. Each setting in `body` also needs its `member_action`."""
     NEW_ALIAS = auto()
     """Like BUCKET, for a name that a member may take."""
+    RESTORE = auto()
+    """The member's own restores of a bucket, which act with the member's rights."""
     BUCKET_LIST = auto()
     """The buckets that the member sees."""
     NEW_BUCKET = auto()

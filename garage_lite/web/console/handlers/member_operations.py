@@ -19,6 +19,7 @@ from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.access_keys import keys_json, page_of_keys
 from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS
+from garage_lite.web.admin.handlers.bucket_restore import job_reports, start_restore
 from garage_lite.web.admin.handlers.buckets import (
     bucket_json,
     buckets_json,
@@ -32,6 +33,7 @@ from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.rights import (
     may_create,
+    principal_of,
     require_own_key,
     rights_of,
     visible_buckets,
@@ -87,6 +89,8 @@ async def _run(
     match rule.scope:
         case Scope.BUCKET | Scope.BUCKET_SETTINGS | Scope.NEW_ALIAS:
             return await _on_bucket(ctx, operation, rule, fields)
+        case Scope.RESTORE:
+            return await _on_restores(ctx, operation, fields)
         case Scope.BUCKET_LIST:
             return await _list_buckets(ctx, validated_request(operation, fields))
         case Scope.NEW_BUCKET:
@@ -210,6 +214,24 @@ async def _on_bucket(
         return await _add_alias(ctx, bucket, _global_alias(validated_request(operation, fields)))
     response = await call(ctx.node.admin, operation.name, fields)
     return response if rule.whole_response or response is None else await _shown(ctx, bucket)
+
+
+async def _on_restores(
+    ctx: RequestContext, operation: AdminOperation, fields: dict[str, Any]
+) -> Any:
+    admin, bucket = ctx.node.admin, _visible(ctx, fields.get("bucketId"))
+    request = validated_request(operation, fields)
+    if operation.name == "RestoreBucket":
+        if not rights_of(ctx, bucket).may("s3:PutObject", (request.get("prefix") or "").encode()):
+            raise not_yours()
+        return await start_restore(admin, request, principal_of(ctx))
+    reports = await job_reports(admin, request["bucketId"], "restore")
+    own = {each.id for each in reports if each.request.get("account") == ctx.account_id}
+    if operation.name == "ListBucketRestores":
+        return [each for each in await call(admin, operation.name, fields) if each["id"] in own]
+    if request["id"] not in own:
+        raise not_yours()
+    return await call(admin, operation.name, fields)
 
 
 async def _add_alias(ctx: RequestContext, bucket: Bucket, alias: str) -> dict[str, object]:

@@ -34,6 +34,7 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.restore_plan import (
     HistoryReader,
     RestoreAction,
+    RestorePoint,
     action_for,
     may_be_later,
 )
@@ -107,7 +108,7 @@ async def test_a_restore_or_purge_sees_the_original_write(w: World, h: Histories
     assert (writer_of(after.attributes), after.attributes.get("acl")) == ("GK1", "private")
     assert after.attributes.get(IMPORTED) is None  # A later import would delete it.
     (history,) = HistoryReader(before.mtime_ms + 1).feed(entries, is_last=True)
-    assert action_for(history) is RestoreAction.KEEP
+    assert action_for(history, RestorePoint(b"", before.mtime_ms + 1)) is RestoreAction.KEEP
     assert not may_be_later(entries[0], before.mtime_ms + 1, now_ms=2**50)
 
 

@@ -1,0 +1,76 @@
+"""What a restore of files from a backup is asked to do."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.access.identity import Identity
+from garage_lite.core.model.access.settings import policy_of
+from garage_lite.core.model.access.wildcard import literal_start
+from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.records import stored
+from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.text.coded import coded
+
+
+@stored(as_array=False)
+class FileRequest(NamedTuple):
+    destination: str
+    to_ms: int | None
+    bucket: str
+    """The bucket's name or id in the backup."""
+    prefix: str
+    is_one_key: bool
+    overwrite: bool
+    history: bool = False
+    keeps_replaced: bool = False
+    new_folder: str | None = None
+    """`RestoreFromBackupRequest` explains these three."""
+
+    @property
+    def takes_changed(self) -> bool:
+        return bool(self.overwrite or self.keeps_replaced or self.new_folder)
+
+    @property
+    def folder(self) -> str:
+        return self.prefix[: self.prefix.rfind("/") + 1]
+
+    def in_new_folder(self, key: bytes) -> bytes:
+        """Raises InvalidArgument."""
+        new = f"{self.folder}{self.new_folder}/".encode() + key.removeprefix(self.folder.encode())
+        if len(new) > KEY_BYTES_MAX:
+            raise InvalidArgument(coded("restore.long", "Its name would be too long there."))
+        return new
+
+    def check(self, catalog: CatalogCache, target: Bucket) -> None:
+        """Raise InvalidArgument unless the options suit each other and the bucket."""
+        name = self.new_folder
+        if self.overwrite + self.keeps_replaced + (name is not None) > 1:
+            problem = coded(
+                "restore.modes", "Give only one of overwrite, keepReplaced and newFolder."
+            )
+        elif self.keeps_replaced and target.versioning.value != Versioning.ENABLED:
+            problem = coded("restore.no_versions", "The bucket would not keep what is replaced.")
+        elif name is not None and ("/" in name or not name.strip(". ")):
+            problem = coded("restore.folder", "The new folder needs a name without a slash.")
+        elif name is not None and _protects_a_part(catalog, target, self.folder):
+            problem = coded(
+                "restore.protected",
+                "A policy protects some of these files by their names, and would not do so in a new"
+                " folder. Restore into a new bucket, or turn the bin on first.",
+            )
+        else:
+            return
+        raise InvalidArgument(problem)
+
+
+def _protects_a_part(catalog: CatalogCache, bucket: Bucket, folder: str) -> bool:
+    holders = [Identity(None, each) for each in catalog.accounts()]
+    holders += [Identity(each, None) for each in catalog.access_keys()]
+    statements = [each for holder in holders for each in holder.statements(bucket)]
+    statements += policy.statements if (policy := policy_of(bucket)) else ()
+    limits = (each for each in statements if each.deny != each.not_resource)
+    starts = (literal_start(text) for each in limits for text in each.objects.texts)
+    return any(each != folder and each.startswith(folder) for each in starts)
