@@ -27,6 +27,7 @@ from garage_lite.core.model.object_lock.configuration import (
     may_hold_locks,
 )
 from garage_lite.core.model.vault import former_locks
+from garage_lite.core.store.files.displaced import keep_moved_file
 from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionListMarker
@@ -44,7 +45,11 @@ from garage_lite.core.store.restore_plan import (
     original_key,
     warnings_for,
 )
-from garage_lite.core.store.versions.recovery import check_copyable, copy_to_current, undelete
+from garage_lite.core.store.versions.recovery import (
+    check_copyable,
+    copy_to_current,
+    undelete,
+)
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
@@ -198,7 +203,7 @@ class RestoreJob(BucketJob):
         )
         is_own, exists = key == then.key, not current.is_marker
         newest = None
-        if not is_own or (exists and current.size == then.size):
+        if not is_own or (exists and (point.originals or current.size == then.size)):
             newest = await objects.newest(bucket.id, key)
             exists = newest is not None and newest.has_data
             if newest and exists and is_equivalent(bucket, newest, source):
@@ -211,6 +216,8 @@ class RestoreJob(BucketJob):
         elif self.is_preview:
             check_copyable(source)
         else:
+            if newest and point.originals and newest.size:
+                await keep_moved_file(files, key, newest, point.to_ms)
             original = key if point.originals else None
             await copy_to_current(objects, services.copies, bucket, then.key, source, original)
         if not (point.originals and key.endswith(b"/")):  # People count only files.

@@ -6,12 +6,10 @@ from typing import NamedTuple
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.model.access.identity import Identity
-from garage_lite.core.model.access.settings import policy_of
-from garage_lite.core.model.access.wildcard import literal_start
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.records import stored
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.files.displaced import protects_a_part
 from garage_lite.core.text.coded import coded
 
 
@@ -55,7 +53,7 @@ class FileRequest(NamedTuple):
             problem = coded("restore.no_versions", "The bucket would not keep what is replaced.")
         elif name is not None and ("/" in name or not name.strip(". ")):
             problem = coded("restore.folder", "The new folder needs a name without a slash.")
-        elif name is not None and _protects_a_part(catalog, target, self.folder):
+        elif name is not None and protects_a_part(catalog, target, self.folder):
             problem = coded(
                 "restore.protected",
                 "A policy protects some of these files by their names, and would not do so in a new"
@@ -64,13 +62,3 @@ class FileRequest(NamedTuple):
         else:
             return
         raise InvalidArgument(problem)
-
-
-def _protects_a_part(catalog: CatalogCache, bucket: Bucket, folder: str) -> bool:
-    holders = [Identity(None, each) for each in catalog.accounts()]
-    holders += [Identity(each, None) for each in catalog.access_keys()]
-    statements = [each for holder in holders for each in holder.statements(bucket)]
-    statements += policy.statements if (policy := policy_of(bucket)) else ()
-    limits = (each for each in statements if each.deny != each.not_resource)
-    starts = (literal_start(text) for each in limits for text in each.objects.texts)
-    return any(each != folder and each.startswith(folder) for each in starts)

@@ -38,6 +38,8 @@ from garage_lite.core.model.former_names import renamed_ms
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
 from garage_lite.core.records import pack
+from garage_lite.core.store.files.displaced import keep_moved_file
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.presence import absent_blocks, has_content
@@ -47,6 +49,7 @@ from garage_lite.core.store.restore_plan import RestorePoint, RestoreWarning, ch
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
+from garage_lite.core.workers.bucket_restore import ADMINISTRATOR
 from garage_lite.services.backup.files.export_source import BackupExportSource, backup_source
 from garage_lite.services.backup.files.past import PastSource, generations_around, past_source
 from garage_lite.services.backup.files.request import FileRequest
@@ -349,7 +352,10 @@ class FileRestoreJob(BucketJob):
         try:
             await self._step(lambda: self._copy(source, entry, entry.key), _ATTEMPTS)
         except (PreconditionFailed, NoSuchKey):
-            self._fail(entry.key, "a client changed it during the restore")
+            if (now := await self._current(entry.key)) and now.etag == entry.version.etag:
+                self.report.unchanged += 1  # `keep_moved_file` can come first.
+            else:
+                self._fail(entry.key, "a client changed it during the restore")
         except (NoSuchBucket, QuotaExceeded):
             raise
         except CallerError as error:
@@ -412,6 +418,9 @@ class FileRestoreJob(BucketJob):
         bucket = await services.catalog.confirmed_bucket(self.bucket)
         if current and self.request.keeps_replaced:
             check_versioning(bucket)
+            if current.size and not self.is_preview:
+                files = Files(services, ADMINISTRATOR, bucket)
+                await keep_moved_file(files, key, current, self.position.made_ms or 0)
         chunks = (await source.read(entry, False, None)).chunks
         assert isinstance(chunks, AsyncGenerator)
         acl = PRIVATE if saved.attributes.get(ACL_ATTRIBUTE) == PRIVATE else None  # For websites.

@@ -1,0 +1,256 @@
+"""Going back in time after damage on a drive, from the bucket's versions and from a backup."""
+
+import json
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.e2e.browser import PASSWORD
+from tests.waiting import until
+from tests.web.console.dav.client import ENCRYPTED, Space
+from tests.web.console.visitor import Visitor, new_member
+
+medium = pytest.mark.tier("medium")
+DAMAGE = {
+    "deleted": ("-a.jpg", ""),
+    "overwritten": ("a.jpg=x", ""),
+    "overwritten-deleted": ("a.jpg=x -a.jpg", ""),
+    "overwritten-extended": ("a.jpg=x a.jpg>a.jpg.locked", "a.jpg.locked=x"),
+    "extended-overwritten": ("a.jpg>a.jpg.locked a.jpg.locked=x", "a.jpg.locked=x"),
+    "overwritten-renamed": ("a.jpg=x a.jpg>z.enc7", "z.enc7=x"),
+    "renamed-overwritten": ("a.jpg>0.png 0.png=x", "0.png=x"),
+    "renamed-twice": ("a.jpg>a.jpg.tmp a.jpg.tmp=x a.jpg.tmp>q.enc7", "q.enc7=x"),
+    "renamed-deleted": ("a.jpg>b.jpg -b.jpg", ""),
+    "replaced": ("n.tmp=x n.tmp>a.jpg", ""),
+    "office": ("n.tmp=x a.jpg>o.tmp n.tmp>a.jpg -o.tmp", ""),
+    "emacs": ("a.jpg>a.jpg~ a.jpg=x", "a.jpg~=good"),
+}
+"""By folder: what happens to a.jpg, and the added file that this leaves."""
+ORIGINALS = {f"{folder}/a.jpg": "good" for folder in DAMAGE}
+ADDED = dict(f"{folder}/{left}".split("=") for folder, (_, left) in DAMAGE.items() if left)
+
+
+@pytest.fixture
+def space(node):
+    with closing(Space(node)) as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def disk(node, tmp_path_factory):
+    path = str(tmp_path_factory.mktemp("disk") / "backup")
+    node.asked("SetBackupSchedule", {"destination": path})
+    return path
+
+
+def back_up(node, disk):
+    def status():
+        return node.asked("GetBackupStatus")["destinations"][0]
+
+    until(lambda: status()["lastGood"] and not status()["progress"], 60)
+    before = status()["lastGood"]["madeAt"]
+    node.asked("StartBackup", {})
+    until(lambda: status()["lastGood"]["madeAt"] != before and not status()["progress"], 60)
+
+
+def moment():
+    time.sleep(0.003)
+    now = datetime.now(UTC).isoformat(timespec="milliseconds")
+    time.sleep(0.003)
+    return now
+
+
+def play(space, steps, folder=""):
+    """`a>b` renames, `-a` deletes, `a/` makes a folder, and `a=text` writes."""
+    for step in steps.split():
+        time.sleep(0.002)
+        if ">" in step:
+            old, new = step.split(">")
+            space.dav.ok("MOVE", folder + old, to=folder + new)
+        elif "=" in step:
+            name, text = step.split("=")
+            space.dav.ok("PUT", folder + name, text.encode())
+        else:
+            space.dav.ok("DELETE" if step[0] == "-" else "MKCOL", folder + step.lstrip("-"))
+
+
+def files(space):
+    keys = filter(lambda key: not key.endswith("/"), space.keys())
+    return {key: space.s3("get_object", Key=key)["Body"].read().decode() for key in keys}
+
+
+def damaged(space):
+    """Return the time before the damage."""
+    for folder in DAMAGE:
+        play(space, f"{folder}/ {folder}/a.jpg=older {folder}/a.jpg=good")
+    play(space, "same=s draft.txt=d unwanted=u -unwanted")
+    to = moment()
+    for folder, (steps, _) in DAMAGE.items():
+        play(space, steps, f"{folder}/")
+    play(space, "new=n draft.txt>final.txt")
+    return to
+
+
+def ended(job, read):
+    def find():
+        return next((e for e in read() if e["id"] == job["id"] and e["state"] != "running"), None)
+
+    found = until(find, 60)
+    assert found["state"] == "finished", found["error"]
+    return found
+
+
+def go_back(space, to, disk=None, confirm=True, **more):
+    fields, ask = {"bucketId": space.id, "to": to}, space.node.asked
+    if disk is None:
+        fields |= {"keepNew": True, "originals": True, "confirm": confirm}
+        name, listing = "RestoreBucket", "ListBucketRestores?"
+    else:
+        fields |= {"destination": disk, "bucket": space.id, "history": True}
+        fields |= {"keepReplaced": "newFolder" not in more}
+        name = "RestoreFromBackup" if confirm else "PreviewBackupRestore"
+        listing = "ListBackupRestores?previews=true&"
+    return ended(ask(name, fields | more), lambda: ask(f"{listing}bucketId={space.id}"))
+
+
+def counts(job):
+    return job["restored"]["objects"], job["replaced"]["objects"], job["failed"]
+
+
+def codes(job):
+    return [each["code"] for each in job["warnings"]]
+
+
+def empty_history(space):
+    admin = Visitor(space.node)
+    admin.log_in("", PASSWORD)
+    admin.ask("POST", f"/api/objects/{space.id}/bin/empty", {"history": True, "password": PASSWORD})
+
+
+@pytest.mark.parametrize("source", ["versions", pytest.param("backup", marks=medium)])
+def test_every_original_comes_back_under_its_name_and_new_files_stay(space, source, request):
+    disk = request.getfixturevalue("disk") if source == "backup" else None
+    space.s3("put_bucket_encryption", ServerSideEncryptionConfiguration=ENCRYPTED)
+    to = damaged(space)
+    if disk:
+        back_up(space.node, disk)
+        empty_history(space)
+        assert codes(go_back(space, to, confirm=False)) == ["removed"]
+    before, preview = files(space), go_back(space, to, disk, confirm=False)
+    assert (counts(preview), codes(preview), files(space)) == ((12, 4, 0), [], before)
+    assert counts(go_back(space, to, disk)) == (12, 4, 0)
+    assert files(space) == ORIGINALS | ADDED | {"same": "s", "new": "n", "final.txt": "d"}
+    assert space.history("overwritten/a.jpg")[-2:] == [b"x", b"good"]
+    date = space.s3("head_object", Key="overwritten/a.jpg")["Metadata"]["mtime"]
+    assert float(date) < datetime.fromisoformat(to).timestamp()
+    assert counts(go_back(space, to, disk)) == (0, 0, 0)
+
+
+@medium
+@pytest.mark.parametrize("keeps_first", [True, False])
+def test_removing_newer_files_keeps_the_originals(space, keeps_first):
+    to = damaged(space)
+    for keeps in (keeps_first, False):
+        assert not go_back(space, to, keepNew=keeps)["failed"]
+    assert files(space) == ORIGINALS | {"same": "s", "final.txt": "d"}
+    assert space.history("new") == [b"n"]
+
+
+def test_a_file_that_was_dragged_over_another_is_kept_too(space):
+    play(space, "a/ b/ a/1.jpg=a b/1.jpg=b b/2.jpg=c b/3.jpg=d")
+    to = moment()
+    play(space, "a/1.jpg>b/1.jpg b/2.jpg>b/3.jpg")
+    expected = {"b/1.jpg": "b", "b/1 (moved here).jpg": "a", "b/2.jpg": "c", "b/3.jpg": "d"}
+    for _ in range(2):
+        assert not go_back(space, to, keepNew=False)["failed"] and files(space) == expected
+
+
+def test_a_full_quota_refuses_nothing_and_deleted_files_add_nothing_to_it(space):
+    play(space, f"a={'a' * 5000} b={'b' * 7000}")
+    to = moment()
+    play(space, "a=x -b")
+    space.node.asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": 12_001}})
+    assert counts(go_back(space, to)) == (2, 1, 0)
+    assert space.node.asked(f"GetBucketInfo?id={space.id}")["bytes"] == 17_001
+
+
+@medium
+def test_locked_versions_come_back(node):
+    with closing(Space(node, ObjectLockEnabledForBucket=True)) as space:
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        lock = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+        space.s3("put_object_lock_configuration", ObjectLockConfiguration=lock)
+        play(space, "a=1 b=2")
+        to = moment()
+        play(space, "a=x -b")
+        assert counts(go_back(space, to)) == (2, 1, 0) and files(space) == {"a": "1", "b": "2"}
+
+
+def deny(space, action, path):
+    resource = f"arn:aws:s3:::{space.name}/{path}"
+    statement = {"Effect": "Deny", "Principal": "*", "Action": action, "Resource": resource}
+    space.s3("put_bucket_policy", Policy=json.dumps({"Statement": [statement]}))
+
+
+def test_a_member_goes_back_only_within_her_rights(space, node):
+    ann = new_member(node, "ann")
+    play(space, "ann/ read/ other/ ann/a=1 ann/secret.txt=2 read/a=3 other/a=4")
+    for folder, access in (("ann/", "write"), ("read/", "read")):
+        grant = {"bucketId": space.id, "folder": folder, "access": access}
+        node.asked("AllowBucketAccount", {"name": "ann", **grant})
+    to = moment()
+    play(space, "ann/a=x -ann/secret.txt -read/a -other/a")
+    deny(space, "s3:GetObjectVersion", "ann/secret*")
+    fields = {"bucketId": space.id, "to": to, "keepNew": True, "originals": True}
+    for prefix in ("", "ann", "read/", "other/"):
+        assert ann.call("POST", "/v2/RestoreBucket", fields | {"prefix": prefix}).status == 403
+    others = {"bucketId": space.id, "id": go_back(space, to, confirm=False)["id"]}
+    assert ann.ask("GET", "/v2/ListBucketRestores", bucketId=space.id) == []
+    assert ann.call("POST", "/v2/CancelBucketRestore", others).status == 403
+    job = ann.ask("POST", "/v2/RestoreBucket", fields | {"prefix": "ann/", "confirm": True})
+    job = ended(job, lambda: ann.ask("GET", "/v2/ListBucketRestores", bucketId=space.id))
+    assert counts(job) == (1, 1, 1) and files(space) == {"ann/a": "1"}
+
+
+@medium
+def test_without_versions_files_go_into_a_new_folder(node, disk):
+    with closing(Space(node, versions=False)) as space:
+        play(space, "d/ d/a=1 d/b=2 d/same=3 outside=4")
+        back_up(node, disk)
+        to = moment()
+        play(space, "d/a=x -d/b -outside")
+        job = go_back(space, to, disk, prefix="d/", newFolder="Old")
+        assert (counts(job), codes(job)) == ((2, 0, 0), ["history"])
+        assert files(space) == {"d/a": "x", "d/same": "3", "d/Old/a": "1", "d/Old/b": "2"}
+        deny(space, "s3:GetObject", "d/a")
+        for cause, more in {
+            "would not keep": {},
+            "without a slash": {"newFolder": "../x"},
+            "only one of": {"newFolder": "x", "overwrite": True},
+            "A policy protects": {"newFolder": "x"},
+        }.items():
+            with pytest.raises(AssertionError, match=cause):
+                go_back(space, to, disk, **more)
+
+
+@medium
+def test_the_commands_take_the_history_only_on_request(space, node, disk, tmp_path):
+    play(space, "a=1")
+    back_up(node, disk)
+    play(space, "a=2 b=3")
+    to = ["--to", moment()]
+    play(space, "a=x -b c=4")
+    back_up(node, disk)
+    for option, expected in (([], {"a": "1"}), (["--history"], {"a": "2", "b": "3"})):
+        out = tmp_path / str(len(option))
+        listed = node.cli("backup", "browse", disk, space.name, *to, *option)
+        assert [line.split()[-1] for line in listed.splitlines()[1:]] == list(expected)
+        node.cli("export", space.name, str(out), "--from-backup", disk, *to, *option)
+        assert {each.name: each.read_text() for each in out.glob("?")} == expected
+        node.cli("backup", "restore-files", disk, space.name, "--overwrite", *to, *option)
+        assert files(space) == expected | {"c": "4"}
+    play(space, "a=y")
+    node.cli("bucket", "restore", space.name, *to, "--keep-new", "--originals", "--yes")
+    assert files(space) == {"a": "2", "b": "3", "c": "4"}
