@@ -86,6 +86,7 @@ from garage_lite.core.store.host_names import HostNames, HostRecords
 from garage_lite.core.store.k2v.service import K2v
 from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.mass_changes import MassChanges
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
@@ -290,7 +291,7 @@ async def _start_services(
     storage = Storage(
         tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
     )
-    storage.features = features
+    storage.features, storage.mass_changes = features, MassChanges(tables, catalog, key.node)
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
     stop.push_async_callback(objects.close)
@@ -307,6 +308,8 @@ async def _start_services(
     start_build = partial(start_index_build, workers.runner, platform.update_final)
     index = IndexQueries(tables, partial(evaluate, tables.replica), start_build)
     await _start_peering(stop, peers, state, gossip, sync)
+    stop.push_async_callback(storage.mass_changes.share)
+    await stop.enter_async_context(in_background(storage.mass_changes.run()))
     stop.callback(blocks.store.files.context.begin_stopping)
     return Node(
         config=config,

@@ -207,6 +207,8 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/web/console/dav",
         "tests/web/console/handlers/test_pairing.py",
         "tests/web/console/test_logins.py",
+        "tests/sim/cases/test_mass_changes.py",
+        "tests/web/console/test_mass_changes.py",
         "tests/web/console/test_member_rights.py",
         "tests/web/site/test_service.py",
         "tests/web/test_blocking_calls.py",

@@ -47,6 +47,7 @@ _MODULES: Final = (
     "web.admin.handlers.key_uses",
     "web.admin.handlers.layout",
     "web.admin.handlers.losses",
+    "web.admin.handlers.mass_changes",
     "web.admin.handlers.network",
     "web.admin.handlers.node",
     "web.admin.handlers.object_lock",

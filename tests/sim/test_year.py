@@ -81,6 +81,9 @@ async def check_all(world, chance):
             figures["received"] = checks.check_received(each, world.day)
         log.info("day %d, %s: %s", world.day, each, {k: [*map(int, v)] for k, v in figures.items()})
     log.info("the link: %d bytes of %d", *checks.check_link(world))
+    for home in world.homes:
+        (counted,) = home.node.catalog.settings("mass-changes:").values()
+        assert counted["bursts"] and not home.node.storage.mass_changes.open()
     assert not world.loop.unforeseen
 
 

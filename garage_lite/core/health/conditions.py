@@ -209,8 +209,9 @@ def conditions(
         own[each.key] = replace(each, detail=each.detail | live)
     found = [*own.values(), *_key_conditions(observed)]
     for kind, find in FINDERS.items() if observed.context is not None else ():
-        details = find(observed.context, observed.own(kind).key in open_keys)
-        found += (observed.own(kind, **detail) for detail in details)
+        if to_show or not kind.is_shared or observed.is_reporter:
+            details = find(observed.context, observed.own(kind).key in open_keys)
+            found += (observed.own(kind, **detail) for detail in details)
     if observed.is_banned:
         found.append(observed.own(NODE_BANNED))
     elif to_show or observed.is_reporter:

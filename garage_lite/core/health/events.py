@@ -143,6 +143,8 @@ def to_announce(new: Sequence[HealthEvent], earlier: Sequence[HealthEvent]) -> l
     # The condition of the disk comes first, because it names the disk.
     for event in sorted(without_repeats(new), key=lambda event: event.about.kind.fails_metadata):
         about = event.about
+        if about.kind.is_shared and event.turn is Transition.ENDED:
+            continue
         if about.is_metadata_fault:
             if about.node in silent[event.turn]:
                 continue
@@ -186,7 +188,8 @@ def new_events(
             ends = [each.at_ms + 1 for each in events if each.about.key == condition.key]
             found.append(HealthEvent(max([now_ms, *ends]), Transition.BEGUN, about))
     for key, event in opened.items():
-        is_reporters = event.about.kind.is_outage or event.about.kind is NODE_OUTDATED
+        kind = event.about.kind
+        is_reporters = kind.is_outage or kind.is_shared or kind is NODE_OUTDATED
         is_mine = seen.is_reporter if is_reporters else event.about.node == seen.me
         if is_mine and key not in present:
             about = _as_ended(event.about, seen)

@@ -58,6 +58,8 @@ class ConditionKind:
     """For a momentary kind, the detail of which each value is reported once in the cluster."""
     is_outage: bool = False
     """It is about a node that is down, so the reporter records it."""
+    is_shared: bool = False
+    """All nodes find it alike, so the reporter records it. A person ends it, without an alert."""
     is_about_disk: bool = False
     """It is about the state of the disk at `path`."""
     fails_writes: bool = False
@@ -112,7 +114,7 @@ class HealthCondition:
         """Identifies the condition. Each disk and each subject has its own."""
         names = ("path",) if self.kind.is_about_disk else _SUBJECTS
         own = "".join(f":{self.detail[by]}" for by in names if by in self.detail)
-        return f"{self.kind.name}:{self.node}{own}"
+        return f"{self.kind.name}:{'' if self.kind.is_shared else self.node}{own}"
 
     @property
     def topic(self) -> str:

@@ -6,7 +6,8 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     file_dates     the date that a file had before its upload
     file_paths     the path that a key gets in an export or a zip archive
     ordering       the sort orders and the name search of the file browser
-    system_files   the hidden files of Finder and Explorer
+    system_files   the hidden and temporary files of programs
+    mass_changes   when many deleted or replaced files raise an alert
     former_names   the names that a renamed version has had
     confirmation   which writes came after the confirmation of a job
     thumbnail_images  the images that are accepted as thumbnails

@@ -14,6 +14,7 @@ those of the file service.
     share_links     tokens with which anyone can download or upload files
     link_usage      what upload links have received
     notifications   this node's durable queues of event notifications
+    mass_changes    the shared counts of deleted and replaced files
     copy            CopyObject and UploadPartCopy
     own_copy        read-only views of this node's own rows and blocks
     purge_plan      which writes a purge removes

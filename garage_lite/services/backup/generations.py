@@ -316,7 +316,8 @@ async def set_retention(
             raise BackupDamaged(
                 f"The index of the backup in {location.address} is damaged. Run a backup first."
             )
-        root = replace(repository.root, retention=retention).retained(claimant.is_repairing)
+        root = replace(repository.root, retention=retention)
+        root = root.retained(claimant.is_repairing, claimant.holds)
         async with contextlib.aclosing(BlobWriter(repository.blobs, host.entropy.token)) as writer:
             try:
                 await drop_generations(repository, root)

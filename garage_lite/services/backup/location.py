@@ -12,6 +12,7 @@ from urllib.parse import quote
 from urllib.parse import unquote as unescape
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.store.mass_changes import Hold
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 
@@ -142,6 +143,8 @@ class Claimant:
     """Who holds the lease of an off-site backup, if that is not the node itself."""
     is_repairing: bool = False
     """Whether it or a member has missing blocks that are still to be read from a backup."""
+    holds: Sequence[Hold] = ()
+    """One for each unanswered mass change."""
 
     def seen_at(self, address: str, backup: str = "") -> Seen | None:
         """Return what was last written to the backup with this id there, or else to any."""

@@ -14,6 +14,7 @@ def context_with(services=(), queues=(), router_port=None):
         registered.add(key, service)
     storage = SimpleNamespace(events=SimpleNamespace(summary=lambda: (queues, 0)))
     storage.quotas = SimpleNamespace(refused={})
+    storage.mass_changes = SimpleNamespace(open=dict)
     return SimpleNamespace(services=registered, storage=storage, router_port=router_port, disks=())
 
 

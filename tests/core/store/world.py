@@ -30,7 +30,9 @@ from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row, local_row, rest_of
 from garage_lite.core.ports import Clock
+from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
+from garage_lite.core.store.mass_changes import MassChanges
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.requests import WriteCondition
@@ -129,6 +131,8 @@ class World:
             options=self.options,
             keyring=await lone_keyring(self.directory, replica, self.tables, self.clock, node),
         )
+        catalog = await CatalogCache.load(self.tables)
+        self.storage.mass_changes = MassChanges(self.tables, catalog, node)
         self.objects = Objects(self.storage)
         self.uploads = Uploads(self.storage)
         self.copies = Copies(self.storage, self.objects, self.uploads)

@@ -13,7 +13,8 @@ from garage_lite.core.wire.address import TcpAddress
 from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.friends.service import Friends
-from tests.objects import put
+from tests.mass_changes import files_of
+from tests.objects import Bytes
 from tests.services.backup.world import CONFIG_FILE, SimHost
 from tests.sim.harness.loop import Process
 from tests.sim.year.scale import BLOCK_BYTES
@@ -105,11 +106,11 @@ class Home:
 
     async def store(self, key, content):
         """None deletes the object."""
-        bucket = self.node.catalog.resolve(BUCKET)
+        files = files_of(self.node, BUCKET)
         if content is None:
-            await self.run(self.node.objects.delete(bucket, key.encode()))
+            await self.run(files.delete([key.encode()]))
         else:
-            await self.run(put(self.node, bucket, key, content))
+            await self.run(files.write(key.encode(), Bytes(content), ()))
 
     def rot(self, directory, content):
         """Flip a bit of the one file below `directory` that has these bytes."""

@@ -34,6 +34,7 @@ from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.mass_changes import MassChanges
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.service import Objects
@@ -160,7 +161,8 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)
     budget = MemoryBudget(16 * MIB)
     storage = Storage(tables, blocks, disk.clock, entropy, budget, HERE, b"b" * 16, keyring=keyring)
-    catalog = await CatalogCache.load(tables)
+    catalog, objects = await CatalogCache.load(tables), Objects(storage)
+    storage.mass_changes = MassChanges(tables, catalog, HERE)
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )
@@ -181,7 +183,6 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
         scrub=False,
         minute_of_day=lambda now_us: 0,
     )
-    objects = Objects(storage)
     copies = Copies(storage, objects, Uploads(storage))
     reports = JobFiles(files, str(tmp_path / "bucket-jobs"))
     for_jobs = JobServices(

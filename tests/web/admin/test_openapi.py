@@ -22,6 +22,7 @@ from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body
 from tests import openapi
 from tests.core.layout.build import GB
+from tests.mass_changes import count_deletions
 from tests.notifications.receiver import receiver
 from tests.web.admin.checked_calls import CHECKER, Answers, of
 from tests.web.admin.conftest import HERE, Lone
@@ -361,4 +362,5 @@ async def _node(answers: Answers, lone: Lone) -> None:
     await answers.here("AcknowledgeDisk", {"disk": disk.id})
     lone.context.services.add(VOLTAGE, AsyncMock(seconds_since_low=lambda: None))
     await answers.here("AcknowledgeUndervoltage")
+    await answers.do("AnswerMassChange", {"id": await count_deletions(lone.context, "ab" * 32)})
     await answers.here("AcceptLosses", {"kinds": ["repaired"]})

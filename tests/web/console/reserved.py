@@ -21,7 +21,7 @@ ADMIN_OPERATIONS = """
     InviteFriend LaunchRepairOperation ListAccounts ListAdminTokens ListBackupGenerations
     ListBackupRestores ListBlockErrors ListBucketPurges ListClusterEvents
     ListClusterInvitations ListClusterKeys ListClusterTroubles ListFriends ListImportSourceBuckets
-    AcknowledgeUndervoltage
+    AcknowledgeUndervoltage AnswerMassChange
     AcknowledgeDisk CancelDiskJob GetDiskJobs ListDisks RemoveDisk ListImports ListKeys ListLosses
     ListMirrors ListNotificationRules ListNotificationTargets ListRecoveryKits ListWorkers
     MarkClusterKeysSaved PreviewBucketPurge PreviewClusterLayoutChanges PreviewLostNodeRemoval

@@ -28,6 +28,7 @@ PERSONAL = """
     GET:/api/search GET:/api/links DELETE:/api/links/{link}
     GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
     GET:/api/drives POST:/api/drives GET:/api/drives/address GET:/api/full-quotas
+    GET:/api/mass-changes POST:/api/mass-changes/answer
 """
 READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
     POST:/zip POST:/zip/check POST:/present POST:/targets POST:/links"""

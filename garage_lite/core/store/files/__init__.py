@@ -8,6 +8,7 @@ authorizes each operation itself, with the same table of implied actions as S3.
     reading       stat and read
     listing       list a folder, walk all files below it, and search
     writing       uploads and deletions
+    watched       counts the files that a person's writes delete or replace
     transfer      copy and move one file
     history       versions, deleted files and restoring them
     thumbnails    store and read the thumbnail of a file

@@ -9,7 +9,6 @@ to the document as an old version. Names are only hints: a wrong guess loses no 
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from itertools import takewhile
 from posixpath import splitext
@@ -22,6 +21,7 @@ from garage_lite.core.model.file_dates import Headers
 from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, writer_of
+from garage_lite.core.model.system_files import is_lock_file, is_swap_file, is_temp_file
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.files.tree import Name
@@ -30,13 +30,6 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.versions.rename_plan import Options
 from garage_lite.core.store.versions.scan import START, page_after
 
-_is_temporary: Final = re.compile(
-    rb"(?i:~|\.(te?mp|bak|part|partial|crdownload|crswap)|___jb_(tmp|old)___)\Z"
-    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913|Backup[_ ]of[_ ][^/]+)\Z"
-    rb"|\.sb-[0-9a-f]{8}-\w{6}(/|\Z)|(^|/)\.TemporaryItems/"
-).search
-_is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
-_is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
 _SAVE_US: Final = 3_600_000_000
 """A file that may be no backup is treated as one only for this long."""
 _SHORT_VERSIONS: Final = 16
@@ -46,7 +39,7 @@ _SHORT_VERSIONS: Final = 16
 def is_backup(old: bytes, new: bytes) -> bool:
     """Blender's `a.blend1` and the usual `a.doc.old` only extend the name."""
     is_extended = splitext(old)[1] and new.startswith(old) and parent_of(old) == parent_of(new)
-    return bool(_is_temporary(new) or is_extended)
+    return bool(is_temp_file(new) or is_extended)
 
 
 def may_be_save(source: Name, target: Name, headers: Headers) -> bool:
@@ -55,9 +48,9 @@ def may_be_save(source: Name, target: Name, headers: Headers) -> bool:
     if source.files.bucket.id != target.files.bucket.id:
         return False
     if parent_of(old) != parent_of(new):  # Another folder may have other readers.
-        return bool(_is_temporary(old) or (_is_temporary(parent_of(new)) and not target.exists))
+        return bool(is_temp_file(old) or (is_temp_file(parent_of(new)) and not target.exists))
     loses_type = not headers and splitext(old)[1].lower() != splitext(new)[1].lower()
-    return bool(_is_temporary(old) or _is_temporary(new) or loses_type)
+    return bool(is_temp_file(old) or is_temp_file(new) or loses_type)
 
 
 async def _newest(name: Name, limit: int) -> list[VersionEntry]:
@@ -73,9 +66,9 @@ async def move(source: Name, target: Name, replace: bool, headers: Headers) -> N
     """Move a file, and give it those of the headers that it lacks. Raises like `Files.move`."""
     files, old, new = source.files, source.path, target.path
     by = files.writer, old.decode()
-    options = Options(headers, "all", (*by, False) if files.writer and not target.exists else None)
+    options = Options(headers, "all", None if target.exists else (*by, False))
     if files.bucket.versioning.value != Versioning.OFF and may_be_save(source, target, headers):
-        is_upload = _is_temporary(old) and not (new.startswith(old) and _is_temporary(new))
+        is_upload = is_temp_file(old) and not (new.startswith(old) and is_temp_file(new))
         if is_upload or new[len(parent_of(new)) :] in old[len(parent_of(old)) :]:
             await discard(source, keeps_current=True)
             options = Options(headers, "undeleted")
@@ -99,7 +92,7 @@ async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
     is_recent = abs(age_us) < _SAVE_US
     is_saved = any(await files.store.objects.heads(files.bucket.id, [document]))
     # Two signs are enough: some programs keep a backup, and some clients upload the document late.
-    if replaced_by == document or bool(_is_temporary(name.path)) + is_recent + is_saved >= 2:
+    if replaced_by == document or bool(is_temp_file(name.path)) + is_recent + is_saved >= 2:
         with suppress(NotTransferred, AccessDenied, DiskFull):  # It can still go to the bin.
             options = Options(
                 extent="undeleted" if is_backup(document, name.path) else "all", is_old=True
@@ -113,8 +106,8 @@ async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool
     """Remove an editor's lock or swap file or an empty temporary file without using the bin, and
     return True. It must have only versions that this key has written under this name."""
     files, key, limit = name.files, name.key, 100
-    size_max = KIB if _is_lock_file(key) else float("inf") if _is_swap_file(key) else 0
-    is_candidate = size_max or keeps_current or is_temporary or _is_temporary(key)
+    size_max = KIB if is_lock_file(key) else float("inf") if is_swap_file(key) else 0
+    is_candidate = size_max or keeps_current or is_temporary or is_temp_file(key)
     if not (is_candidate and files.writer) or may_hold_locks(files.bucket):
         return False
     found = [*takewhile(lambda each: not each.is_marker, await _newest(name, limit))]

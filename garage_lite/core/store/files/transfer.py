@@ -35,6 +35,7 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import FileFacts, Rights, Standing, not_yours
 from garage_lite.core.store.files.scope import Scope
+from garage_lite.core.store.files.watched import Watched
 from garage_lite.core.store.objects.requests import ANY, WriteCondition, check_write
 from garage_lite.core.store.objects.sse_s3 import ALGORITHM, encrypts_by_default
 from garage_lite.core.store.restore_plan import restored_acl
@@ -219,9 +220,17 @@ class Transfers(Scope):
         self, key: bytes, new_key: bytes, replace: bool, options: Options, *, deleted: bool = False
     ) -> int | None:
         """Like `move`, but never by a copy and a deletion."""
+        watched, replaced = Watched.of(self), key if options.is_old else new_key
         with _as_reason():
             request = await self._rename(key, new_key, replace, deleted, options)
+            (old,) = await watched.current(replaced) if replace else [None]
             renamed = await rename(self.store.objects.storage, request, self._batches)
+        if (
+            old
+            and renamed.version.has_data
+            and (options.is_old or old.etag != renamed.version.etag)
+        ):
+            watched.lost(replaced, old)
         if not renamed.is_complete:
             raise NotTransferred(Reason.KEPT)
         return renamed.version.size if renamed.version.has_data else None
@@ -385,7 +394,7 @@ class Transfers(Scope):
             async with (
                 self._rewriting if rewrites and version.size > _SMALL_BYTES else nullcontext()
             ):
-                await self.store.copies.copy_object(request)
+                await Watched.of(target).copy_object(request)
         except NoSuchKey as error:
             raise NotTransferred(Reason.GONE) from error
         except PreconditionFailed as error:

@@ -18,6 +18,7 @@ from garage_lite.core.store.files.folder_names import spellings
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
+from garage_lite.core.store.files.watched import Watched
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
@@ -98,7 +99,7 @@ class Writing(Scope):
         request = PutRequest(self.bucket, key, body, headers, guard=guard, writer=self.writer)
         if token:
             request = request._replace(attributes=request.attributes.set(_TOKEN, token, 0))
-        return await self.store.objects.put(request)
+        return await Watched.of(self).put(request)
 
     async def set_date(self, key: bytes, version: ObjectVersion, date_ms: int) -> None:
         """Change a file's own date. Every node must be able to read a version's attributes."""
@@ -144,7 +145,7 @@ class Writing(Scope):
         # A repeated request finds its own file, and the store then repeats the result.
         guard = await self._guard(key, None if replaces is None else [*replaces, upload.hex()])
         request = CompleteRequest(self.bucket, key, upload, claims, size=size, guard=guard)
-        return await self.store.uploads.complete(request)
+        return await Watched.of(self).complete(request)
 
     async def abort_upload(self, key: bytes, upload: VersionId) -> None:
         await self.authorize(self.rights.facts("AbortMultipartUpload", key))
@@ -160,7 +161,7 @@ class Writing(Scope):
         for key in keys:
             await self.require_delete(key, condition)
         wanted = [DeleteKey(key, condition=condition, writer=self.writer) for key in keys]
-        return await self.store.objects.delete_many(self.bucket, wanted)
+        return await Watched.of(self).delete_many(self.bucket, wanted)
 
     async def delete_older(
         self, keys: Sequence[bytes], confirmed: Confirmation
@@ -173,7 +174,8 @@ class Writing(Scope):
         bucket, objects, time_ms = self.bucket, self.store.objects, confirmed.created_ms
         outcomes: dict[bytes, NotTransferred | CallerError] = {}
         wanted: list[DeleteKey] = []
-        for key, version in zip(keys, await objects.heads(bucket.id, keys), strict=True):
+        found = dict(zip(keys, await objects.heads(bucket.id, keys), strict=True))
+        for key, version in found.items():
             if not self.rights.permits(self.rights.facts("DeleteObject", key).load(version)):
                 outcomes[key] = not_yours()
             elif version is not None and confirmed.is_before(version, self.store.clock):
@@ -183,7 +185,8 @@ class Writing(Scope):
                 is_kept = bucket.versioning.value == Versioning.ENABLED
                 condition = None if is_kept else WriteCondition(if_version=version)
                 wanted.append(DeleteKey(key, None, condition, writer=self.writer, job_ms=time_ms))
-        for each, result in zip(wanted, await objects.delete_many(bucket, wanted), strict=True):
+        results = await Watched.of(self).delete_many(bucket, wanted, [found[e.key] for e in wanted])
+        for each, result in zip(wanted, results, strict=True):
             if isinstance(result, CallerError):
                 is_changed = isinstance(result, PreconditionFailed)
                 outcomes[each.key] = NotTransferred(Reason.CHANGED) if is_changed else result

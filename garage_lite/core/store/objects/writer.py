@@ -71,6 +71,7 @@ from garage_lite.core.model.block_lists import (
 from garage_lite.core.model.rowkeys import block_ref_row, page_row, pending_row
 from garage_lite.core.ports import Buffer, Clock, Entropy
 from garage_lite.core.store.keyring.service import Keyring
+from garage_lite.core.store.mass_changes import MassChanges
 from garage_lite.core.store.notifications import EventQueues
 from garage_lite.core.store.objects.checksums import MD5, DigestSpec, MultiDigest
 from garage_lite.core.store.objects.hashing import (
@@ -139,6 +140,8 @@ class Storage:
     _cleanups: TaskSet = field(default_factory=TaskSet, init=False)
     events: EventQueues = field(init=False)
     quotas: Quotas = field(init=False)
+    mass_changes: MassChanges = field(init=False)
+    """It is set by whoever has the catalog."""
     held_by_renames: dict[bytes, asyncio.Event] = field(default_factory=dict, init=False)
     """See `turn` in core/store/versions/rename_copy.py."""
     marker_refused_us: int | None = field(default=None, init=False)

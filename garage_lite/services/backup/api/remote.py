@@ -30,6 +30,7 @@ from garage_lite.core.health.backups import LEFT_OUT_MAX, GoodBackup
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
+from garage_lite.core.store.mass_changes import Hold
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.check.verdicts import NAMED_MAX
@@ -172,6 +173,8 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
             return None
         case ["ancestry"]:
             return list(source.claimant.ancestry)
+        case ["holds"]:
+            return [*map(list, source.claimant.holds)]
         case ["repairing"]:
             return source.claimant.is_repairing
         case ["left out", str() as address, list() as last, [list() as more, list() as fewer]] if (
@@ -284,6 +287,8 @@ class _RemoteSource:
         try:
             self.claimant = replace(self.claimant, ancestry=Ancestry(*await self.call("ancestry")))
             self.claimant = replace(self.claimant, is_repairing=await self.call("repairing"))
+            holds = [Hold(*each) for each in await self.call("holds")]
+            self.claimant = replace(self.claimant, holds=holds)
         except BackupFailed as error:  # An older node does not know the request.
             if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
                 raise

@@ -204,7 +204,7 @@ class _Run:
         generations = (generation, *(each for each in old.generations if not each.is_checkpoint))
         root = replace(old, retention=self.retention or old.retention, generations=generations)
         claimant = self.source.claimant
-        return replace(root, owner=claimant.owner).retained(claimant.is_repairing)
+        return replace(root, owner=claimant.owner).retained(claimant.is_repairing, claimant.holds)
 
     async def _commit(self, generation: Generation) -> None:
         await commit_generations(self.repository, self.writer, self._root_with(generation))

@@ -22,12 +22,14 @@ import base64
 import binascii
 import json
 import re
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from blake3 import blake3
 
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.store.mass_changes import Hold
 from garage_lite.services.backup.repository.backend import ROOT as ROOT
 from garage_lite.services.backup.repository.backend import ROOT_COPY as ROOT_COPY
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -129,7 +131,7 @@ class Root:
     has_key_file: bool = False
     """Whether the key file was written, so that it is lost if it is missing."""
 
-    def retained(self, is_repairing: bool = False) -> Root:
+    def retained(self, is_repairing: bool = False, holds: Sequence[Hold] = ()) -> Root:
         """Return the root without the generations that its policy does not keep.
 
         During a repair, any earlier generation may have a missing block, so the policy applies only
@@ -138,9 +140,24 @@ class Root:
         old = self.generations
         candidates = [Candidate(each.summary.made_ms, each.is_complete) for each in old]
         keep = set(kept(candidates, self.retention))
+        keep.update(at for hold in holds for at in self._held(hold))
         if is_repairing:
             keep.update(at for at, each in enumerate(old) if not each.history.get(DURING_REPAIR))
         return replace(self, generations=tuple(old[at] for at in sorted(keep)))
+
+    def _held(self, hold: Hold) -> Iterator[int]:
+        """Yield the generation that has the files, and a complete one if that is incomplete."""
+        for needs_complete in (False, True):
+            times = {
+                at: each.summary.made_ms
+                for at, each in enumerate(self.generations)
+                if hold.bucket not in each.history.get("left_out", ())
+                if each.is_complete or not (needs_complete or each.is_checkpoint)
+            }
+            after = [at for at in times if times[at] > hold.before_ms][-1:]
+            before = [at for at in times if times[at] <= hold.before_ms][:1]
+            in_time = [at for at in after if hold.until_ms is None or times[at] < hold.until_ms]
+            yield from after + before if hold.is_unsure else in_time or before or after
 
 
 class SealedRoot(NamedTuple):

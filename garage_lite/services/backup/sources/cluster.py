@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Any, Final, TypeVar
 
 from garage_lite.core.block.format import StoredBlock
@@ -98,6 +99,8 @@ class ClusterSource(LocalSource):
         parts, node = self._parts, self._node
         self._notice_losses()
         await self._patiently(node.tables.settings.refresh)
+        # A node that was away may only now have learned of a mass change.
+        self.claimant = replace(self.claimant, holds=[*node.storage.mass_changes.open().values()])
         await node.storage.keyring.synchronize()
         self._key_ids, problems = await self._run(
             collect_keys, parts.host, parts.config, node.storage.keyring.records(), self._settings

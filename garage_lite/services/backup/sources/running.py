@@ -51,7 +51,8 @@ async def node_claimant(host: Host, node: Node) -> Claimant:
     members = () if is_single_node(history, node.key) else history.nodes()
     facts = node.key, node.metadata.position[0], ancestry_of(node.state.get), members
     claimant = await metadata_disk(node).run(claimant_of, host, node.config, *facts)
-    return replace(claimant, is_repairing=node.workers.is_any_repairing())
+    holds = [*(await node.storage.mass_changes.latest()).values()]
+    return replace(claimant, is_repairing=node.workers.is_any_repairing(), holds=holds)
 
 
 @contextlib.asynccontextmanager

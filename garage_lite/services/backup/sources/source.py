@@ -54,8 +54,10 @@ from garage_lite.core.limits import (
 )
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.rowkeys import Table, after_prefix, bucket_of, catalog_row
+from garage_lite.core.model.settings import Setting
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
+from garage_lite.core.store.mass_changes import PREFIX, Hold, open_changes
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import with_code
@@ -541,6 +543,15 @@ def _stored_buckets(rows: ExaminedStore) -> list[Bucket]:
     return buckets
 
 
+def _stored_holds(rows: ExaminedStore, buckets: list[Bucket]) -> list[Hold]:
+    settings = {}
+    with contextlib.suppress(DamagedRow, StorageFailed):  # See `_awaits_repair`.
+        for key, value in table_rows(rows, Table.SETTING):
+            if key.startswith(catalog_row(Table.SETTING, PREFIX.encode())):
+                settings[key.hex()] = Setting.decode(value).value.value
+    return [*open_changes(settings, buckets).values()]
+
+
 def _check_stopped_layout(history: LayoutHistory | None, key: NodeKey) -> None:
     if history is None or not history.current.ready:
         raise BackupFailed(NO_LAYOUT)
@@ -611,4 +622,5 @@ async def stopped_node(
         store, ancestry = metadata.rows.manifest.store_id, ancestry_of(state.get)
         claimant = await run(claimant_of, host, config, key, store, ancestry)
         claimant = replace(claimant, is_repairing=await run(_awaits_repair, metadata.rows))
+        claimant = replace(claimant, holds=await run(_stored_holds, metadata.rows, buckets))
         yield SnapshotSource(parts, claimant, run, open_metadata, read_blocks)

@@ -58,6 +58,16 @@ class ConditionDetail(TypedDict, total=False):
     """Name of the bucket to which that upload went"""
     bucketId: str
     """ID of that bucket"""
+    folder: str
+    """Bucket and folder of a mass change"""
+    device: str
+    """Name of the device or person that made it"""
+    time: str
+    """Its first minute, in UTC"""
+    before: str
+    """The time to go back to, in RFC 3339"""
+    versions: str
+    """`kept` if its old versions never expire, or `gone` if some may be missing"""
     neededBytes: Count
     """Room that the upload needed"""
     keptBytes: Count
@@ -102,6 +112,13 @@ class ConditionDetail(TypedDict, total=False):
     """Whether the problem ended because the disk is no longer used"""
     turnedOff: bool
     """Whether the problem ended because the backup schedule was removed"""
+
+
+class AnswerMassChangeRequest(TypedDict):
+    """Garage Lite: the alert to end."""
+
+    id: str
+    """The `subject` of the problem"""
 
 
 class ClusterEvent(TypedDict):

@@ -515,6 +515,8 @@ AcknowledgeDisk: NodeOperation[
 """Garage Lite: dismiss the warning about a failing disk until it gets worse"""
 AcknowledgeUndervoltage: NodeOperation[None, health.LocalAcknowledgeUndervoltageResponse]
 """Garage Lite: dismiss the warning about low voltage until the voltage drops again"""
+AnswerMassChange: Operation[health.AnswerMassChangeRequest, None]
+"""Garage Lite: end the alert about many deleted or replaced files"""
 ListClusterEvents: Operation[health.ProblemParameters, health.ListClusterEventsResponse]
 """Garage Lite: list past problems, newest first"""
 ListClusterTroubles: Operation[health.ProblemParameters, health.ListClusterTroublesResponse]

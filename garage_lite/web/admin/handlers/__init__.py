@@ -16,6 +16,7 @@ know how a request arrived.
     health_probes     collects the node's current state for core/health
     event_log         stores events in the cluster settings
     event_messages    events as translated text
+    mass_changes      the condition of many deleted or replaced files
     full_quotas       the condition of a quota that has refused an upload
     losses            listing and accepting losses
     lost_nodes        going on without the nodes that are offline

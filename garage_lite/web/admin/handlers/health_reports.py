@@ -170,8 +170,8 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
         for condition in _reported_conditions(node, report):
             present.setdefault(condition.key, condition)
     for key, event in opened.items():
-        about = event.about
-        if about.node in members - reports.keys() and not about.kind.is_outage:
+        about, kind = event.about, event.about.kind
+        if about.node in members - reports.keys() and not (kind.is_outage or kind.is_shared):
             present.setdefault(key, _as_of_now(context, about))
     now_ms = context.clock.now_ms()
     problems = [

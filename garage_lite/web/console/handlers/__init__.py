@@ -9,6 +9,7 @@ logins           the list of the user's logins, and ending them
 profile          the user's own password and second factor
 member_operations  enforces what an operation's declaration lets a member do
 devices          connecting a device, and shutting out a lost one
+mass_changes     the alerts about many deleted or replaced files
 endpoints        URLs of the S3 and website endpoints
 snippets         configuration snippets for applications
 traffic          data for the traffic charts

@@ -21,7 +21,7 @@ from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.handlers.long_keys import check_long_key
 from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
 from garage_lite.web.s3.handlers.object_access import authorize_copy
-from garage_lite.web.s3.handlers.put import require_whole_object
+from garage_lite.web.s3.handlers.put import require_whole_object, watched
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
@@ -68,7 +68,7 @@ async def copy_object(context: S3Context, request: S3Request) -> HttpResponse:
         acl=request.acl,
     )
     with _source_errors(copy.source):
-        version, source = await context.copies.copy_object(copy)
+        version, source = await (watched(context, request) or context.copies).copy_object(copy)
     response_headers = _source_headers(source)
     response_headers += expiration_headers(context, request.bucket, request.key, version)
     if not version.null:
@@ -119,6 +119,8 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> HttpRespon
 
     async def copied() -> bytes:
         part = await context.copies.copy_part(copy, source)
+        if person := watched(context, request):
+            person.copied(source)
         return document(
             "CopyPartResult",
             f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"

@@ -25,6 +25,7 @@ from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.body.integrity import CHECKSUM_HEADERS, check_checksum_supported
 from garage_lite.web.s3.handlers.expiration import abort_headers, expiration_headers
 from garage_lite.web.s3.handlers.listing import name_element, prefixes_xml, url_encoded
+from garage_lite.web.s3.handlers.put import watched
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
@@ -191,7 +192,7 @@ async def complete_multipart_upload(context: S3Context, request: S3Request) -> H
     size = request.header("x-amz-mp-object-size")
     if size is not None and not (size.isascii() and size.isdigit() and len(size) < 20):
         raise S3Error("InvalidRequest", "Value for x-amz-mp-object-size header is invalid.")
-    result = await context.uploads.complete(
+    result = await (watched(context, request) or context.uploads).complete(
         CompleteRequest(
             bucket=request.bucket,
             key=request.key,

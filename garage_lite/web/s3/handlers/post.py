@@ -30,7 +30,7 @@ from garage_lite.web.s3.body.form_data import FormReader, boundary_of
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.expiration import expiration_headers
-from garage_lite.web.s3.handlers.put import version_headers
+from garage_lite.web.s3.handlers.put import version_headers, watched
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import (
@@ -175,7 +175,7 @@ async def post_object(context: S3Context, request: S3Request) -> HttpResponse:
     check_supported_headers(headers, new_object=True)
     declared = parse_declared_body(headers, UNSIGNED_PAYLOAD)
     tags = form.tags
-    version = await context.objects.put(
+    version = await (watched(context, request) or context.objects).put(
         PutRequest(
             bucket=request.bucket,
             key=request.key,

@@ -7,10 +7,12 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
+from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.tags import initial_attributes
+from garage_lite.core.store.files.watched import Watched
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.web.http.response import HttpResponse
@@ -60,6 +62,14 @@ def require_whole_object(request: S3Request) -> None:
             )
 
 
+def watched(context: S3Context, request: S3Request) -> Watched | None:
+    """Return the store for a person's key or space, or None for an application's request."""
+    key, bucket = request.verified.key, request.bucket
+    if key.account or (key.policy.value and key.is_device) or CREATOR in bucket.documents.entries:
+        return Watched(context, bucket, key.id or "anonymous")
+    return None
+
+
 async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
     if request.query:
         require_whole_object(request)
@@ -93,7 +103,7 @@ async def put_object(context: S3Context, request: S3Request) -> HttpResponse:
                 requested_lock(context, request, request.headers),
             ),
         )
-    version = await context.objects.put(put)
+    version = await (watched(context, request) or context.objects).put(put)
     headers = version_headers(version)
     headers += expiration_headers(context, request.bucket, request.key, version)
     return HttpResponse(headers=headers)
@@ -115,14 +125,11 @@ async def delete_object(context: S3Context, request: S3Request) -> HttpResponse:
     check_supported_conditions(request.headers)
     condition = write_condition(request.header)
     version_id = request.query.get("versionId") or None
-    result = await context.objects.delete(
-        request.bucket,
-        request.key,
-        version_id,
-        condition,
-        bypass=may_bypass(request),
-        writer=request.writer,
-    )
+    wanted = DeleteKey(request.key, version_id, condition, may_bypass(request), request.writer)
+    objects = watched(context, request) or context.objects
+    (result,) = await objects.delete_many(request.bucket, [wanted])
+    if isinstance(result, CallerError):
+        raise result
     headers = []
     if result.version_id is not None:
         headers.append(("x-amz-version-id", result.version_id))
@@ -141,7 +148,8 @@ async def delete_objects(context: S3Context, request: S3Request) -> HttpResponse
         item._replace(bypass=may_bypass(request, _facts(request, item)), writer=request.writer)
         for item in fitting
     ]
-    results = iter(await context.objects.delete_many(request.bucket, fitting))
+    objects = watched(context, request) or context.objects
+    results = iter(await objects.delete_many(request.bucket, fitting))
     deleted, failed = [], []  # separate lists, in the order of the API's schema
     for item, refusal in zip(wanted, refusals, strict=True):
         result = refusal or next(results)

@@ -38,7 +38,7 @@ def test_every_kind_has_its_texts_and_every_lasting_one_a_remedy() -> None:
         assert actions or kind.is_momentary, kind
         parts = ("text", "safe") if kind.is_momentary else ("text", "safe", "ended")
         keys |= {f"alert.{condition.topic}.{part}" for part in parts}
-        keys |= {f"action.{action.name}" for action in actions}
+        keys |= {f"action.{action.name.partition(':')[0]}" for action in actions}
         keys |= {f"do.{each.name}" for each in actions if each.calls and not kind.is_outage}
     assert not keys - texts("en").keys()
 

@@ -1,0 +1,56 @@
+"""The thresholds of a mass change, and which bursts belong to it."""
+
+import pytest
+
+from garage_lite.core.model.mass_changes import Burst, Recent, fitted, mass_changes
+
+HOUR_MS = 3_600_000
+
+
+def burst(hour, count, folder="a/b/", by="key", files=100):
+    at_ms = int(hour * HOUR_MS)
+    return Burst("b", by, at_ms, at_ms, f"{at_ms:012}{by}", folder, count, 0, count, True, files)
+
+
+def found(*bursts):
+    return [(e.first_ms / HOUR_MS, e.deleted, e.folder) for e in mass_changes(bursts)]
+
+
+@pytest.mark.parametrize(("files", "least"), [(20, 20), (300, 60), (10**6, 200)])
+def test_thresholds(files, least):
+    assert not found(burst(1, least - 1, files=files))
+    assert found(burst(1, least, files=files))
+
+
+def test_a_slow_change_counts_from_its_first_file():
+    slow = [burst(20 + n / 2, 2) for n in range(100)]
+    assert found(burst(15, 1, "other/"), *slow) == [(20, 200, "a/b/")]
+    assert not found(*(burst(3 * n, 2) for n in range(100)))
+
+
+def test_edits_and_other_people_do_not_widen_it():
+    edits = burst(5, 6, "x/"), burst(8.9, 3, "y/", by="other"), burst(12, 2, "z/")
+    assert found(*edits, burst(9, 15, "a/bc/"), burst(10, 300)) == [(9, 315, "a/")]
+
+
+def test_daily_edits_do_not_join_two_accidents():
+    edits = [burst(12 * n, 3, "x/") for n in range(40)]
+    assert found(burst(1, 50), *edits, burst(400, 60, "c/")) == [(1, 50, "a/b/"), (400, 60, "c/")]
+
+
+def test_the_id_stays_while_it_grows():
+    bursts = [burst(n, 10) for n in range(50)]
+    assert len({each.id for end in range(50) for each in mass_changes(bursts[:end])}) == 1
+
+
+def test_a_long_change_is_stored_in_bounded_space():
+    kept = fitted([burst(n / 4, 2) for n in range(100)] + [burst(900, 30)], 2000)
+    assert len(kept) < 30 and found(*kept) == [(0, 200, "a/b/"), (900, 30, "a/b/")]
+
+
+def test_few_names_are_remembered():
+    recent = Recent()
+    for number in range(12_000):
+        recent.add(number, 5)
+    assert len(recent) == 10_000
+    assert (recent.within_day(11_999, 6), recent.within_day(11_999, 25 * HOUR_MS)) == (5, 0)

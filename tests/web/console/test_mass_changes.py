@@ -1,0 +1,184 @@
+"""What drives, S3 devices and the console must do to raise the alert about a mass change."""
+
+import os
+import subprocess
+import time
+from contextlib import closing
+from datetime import datetime
+from itertools import count
+
+import pytest
+
+from tests.e2e.browser import PASSWORD
+from tests.requirements import require_programs
+from tests.web.console.dav.client import Dav
+from tests.web.console.visitor import Visitor, boto_for, with_space
+
+FILES = 21
+PATHS = [f"Trip/{number}.jpg" for number in range(FILES)]
+_NUMBERS = count()
+
+
+class Home:
+    def __init__(self, node, member, versions):
+        self.member, self.name = member, f"home-{next(_NUMBERS)}"
+        self.id = node.asked("CreateBucket", {"globalAlias": self.name})["id"]
+        node.asked("AllowBucketAccount", {"name": "ana", "bucketId": self.id, "access": "owner"})
+        if versions:
+            node.asked("SetBucketVersioning", {"bucketId": self.id, "enabled": True})
+        self.dav, self.client = Dav(node, member.key, f"{self.name}/"), member.client
+        for path in PATHS:
+            self.s3("put_object", Key=path, Body=os.urandom(9))
+        time.sleep(0.003)
+        self.filled = time.time() - 0.002
+
+    def s3(self, operation, **parameters):
+        return getattr(self.client, operation)(Bucket=self.name, **parameters)
+
+    def play(self, script, paths=PATHS):
+        """`@` stands for each path, and `#` for a random name."""
+        for path in paths:
+            steps = script.replace("@", path).replace("#", f"Trip/{os.urandom(16).hex()}")
+            for method, name, *to in map(str.split, steps.split(";")):
+                body = {"PUT": os.urandom(9), "EMPTY": b""}.get(method)
+                self.dav.ok(method.replace("EMPTY", "PUT"), name, body, to=to[0] if to else None)
+
+    def alerts(self):
+        return [e for e in self.member.ask("GET", "/api/mass-changes") if e["bucketId"] == self.id]
+
+    def counts(self):
+        return [(each["folder"], each["deleted"], each["replaced"]) for each in self.alerts()]
+
+
+@pytest.fixture(scope="module")
+def member(node):
+    found, _ = with_space(node, "ana")
+    found.key = found.ask("POST", "/v2/CreateKey", {"name": "laptop"})
+    with closing(boto_for(node, found.key)) as found.client:
+        yield found
+
+
+@pytest.fixture(params=[True, pytest.param(False, marks=pytest.mark.tier("slow"))])
+def home(node, member, request):
+    return Home(node, member, request.param)
+
+
+def seconds(date):
+    return datetime.fromisoformat(date).timestamp()
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "DELETE @",
+        "EMPTY @; PUT @",
+        "PUT @; MOVE @ @.locked",
+        "MOVE @ @.locked; PUT @.locked",
+        "MOVE @ #; PUT #",
+        "MOVE @ #.enc; PUT #.enc",
+        "PUT @.locked; DELETE @",
+        "PUT Trip/x.tmp; MOVE Trip/x.tmp @",
+        "MOVE @ Trip/x.tmp; PUT Trip/x.tmp; MOVE Trip/x.tmp @.locked",
+        "PUT #.tmp; MOVE @ @.bak; MOVE #.tmp @; DELETE @.bak",
+    ],
+)
+def test_a_drive_destroys_files(home, script):
+    first, _, rest = script.replace("#", "Trip/" + "a" * 32).partition(";")
+    home.play(first, PATHS[:1])
+    begun = time.time()
+    if rest:
+        time.sleep(0.01)
+        home.play(rest, PATHS[:1])
+    begun = begun if first.split()[1] == "@" else time.time()
+    home.play(script, PATHS[1:])
+    (alert,) = home.alerts()
+    assert (alert["folder"], alert["deleted"] + alert["replaced"]) == ("Trip/", FILES)
+    assert (alert["device"], alert["bucket"]) == ("laptop", home.name)
+    assert home.filled <= seconds(alert["before"]) < begun
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "MOVE @ @.jpeg; MOVE @.jpeg #.jpg",
+        "EMPTY @.png; PUT @.png; PUT #.tmp; DELETE #.tmp",
+        "MKCOL #; PUT #/._a; PUT #/._a; PUT #/~$a.doc; DELETE #/~$a.doc",
+        "PUT #.new; MOVE Trip/0.jpg #.old; MOVE #.new Trip/0.jpg; DELETE #.old; PUT Trip/1.jpg",
+        "PUT #.x; MOVE #.x Trip/0.jpg",
+    ],
+)
+def test_ordinary_work_on_a_drive(home, script):
+    home.play(script)
+    assert not home.alerts()
+
+
+def test_a_folder_is_dragged_over_another(home):
+    home.play("MKCOL New; PUT New/a; MOVE New Trip", [""])
+    assert home.counts() == [("Trip/", FILES, 0)]
+
+
+def test_moves_between_buckets_and_by_copying(node, home):
+    for path in PATHS:
+        home.s3("copy_object", Key=f"{path}.2", CopySource=f"{home.name}/{path}")
+    home.s3("delete_objects", Delete={"Objects": [{"Key": path} for path in PATHS]})
+    Dav(node, home.member.key).ok("MOVE", f"{home.name}/Trip", to=f"ana-private/{home.name}")
+    assert not home.alerts()
+
+
+def test_an_s3_device(home):
+    upload = {"Key": PATHS[0]}
+    upload["UploadId"] = home.s3("create_multipart_upload", **upload)["UploadId"]
+    part = {
+        "PartNumber": 1,
+        "ETag": home.s3("upload_part", **upload, PartNumber=1, Body=b"x")["ETag"],
+    }
+    home.s3("complete_multipart_upload", **upload, MultipartUpload={"Parts": [part]})
+    home.s3("copy_object", Key=PATHS[1], CopySource=f"{home.name}/{PATHS[0]}")
+    home.s3("put_object", Key=PATHS[2], Body=b"y")
+    home.s3("delete_object", Key=PATHS[3])
+    home.s3("delete_objects", Delete={"Objects": [{"Key": key} for key in [*PATHS[4:], "none"]]})
+    assert home.counts() == [("Trip/", FILES - 3, 3)]
+
+
+def test_only_an_owner_sees_and_answers_it(node, member):
+    home, (other, _), admin = Home(node, member, True), with_space(node, "bob"), Visitor(node)
+    member.ask("POST", f"/api/objects/{home.id}/delete", {"keys": PATHS})
+    (alert,) = home.alerts()
+    assert (alert["accessKeyId"], alert["device"]) == (None, None)
+    admin.log_in("admin", PASSWORD)
+    assert alert in admin.ask("GET", "/api/mass-changes")
+    assert other.ask("GET", "/api/mass-changes") == []
+    answer = "POST", "/api/mass-changes/answer", {"id": alert["id"]}
+    assert other.call(*answer).status == 403
+    member.ask(*answer)
+    assert not home.alerts()
+    assert {"folder": f"{home.name}/Trip/"} in [
+        e["details"] for e in admin.ask("GET", "/api/audit")
+    ]
+
+
+def test_a_restore_raises_none_but_the_next_accident_does(node, member):
+    home = Home(node, member, True)
+    home.play("PUT @")
+    (alert,) = home.alerts()
+    node.asked("AnswerMassChange", {"id": alert["id"]})
+    node.cli("bucket", "restore", home.name, "--to", alert["before"], "--yes")
+    assert len(home.s3("list_object_versions")["Versions"]) == 3 * FILES and not home.alerts()
+    home.play("DELETE Trip", [""])
+    assert home.counts() == [("Trip/", FILES, 0)]
+
+
+@pytest.mark.tier("applications")
+def test_restic_prunes_in_a_members_space(node, member, tmp_path):
+    require_programs("restic")
+    home = Home(node, member, True)
+    env = os.environ | {
+        "AWS_ACCESS_KEY_ID": member.key["accessKeyId"],
+        "AWS_SECRET_ACCESS_KEY": member.key["secretAccessKey"],
+        "RESTIC_REPOSITORY": f"s3:{node.endpoint}/{home.name}/repository",
+        "RESTIC_PASSWORD": "secret",
+    }
+    for words in ["init", *["backup ."] * 8, "forget --keep-last 1 --prune"]:
+        (tmp_path / "file").write_bytes(os.urandom(1000))
+        subprocess.run(["restic", "--no-cache", *words.split()], env=env, cwd=tmp_path, check=True)
+    assert len(home.s3("list_object_versions")["DeleteMarkers"]) > 30 and not home.alerts()
